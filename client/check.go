@@ -24,7 +24,7 @@ func (t *Task) check(prefix string) []Field {
 	if len(t.Payload) > blobcall.AlwaysInlineBytes {
 		bad = t.checkLargePayload(bad, prefix)
 	}
-	if t.Broadcast != nil || len(t.OnSuccess)+len(t.OnDead)+len(t.Require)+len(t.Labels)+len(t.Needs) > 0 {
+	if t.Broadcast != nil || len(t.OnSuccess)+len(t.OnDead)+len(t.FollowUp)+len(t.Require)+len(t.Labels)+len(t.Needs) > 0 {
 		bad = t.checkCollections(bad, prefix)
 	}
 	bad = t.checkPlain(bad, prefix)
@@ -66,6 +66,7 @@ func isText(s string) bool { return s == "" || utf8.ValidString(s) }
 func (t *Task) checkCollections(bad []Field, prefix string) []Field {
 	bad = append(bad, checkCallbacks(prefix+"on_success", t.OnSuccess)...)
 	bad = append(bad, checkCallbacks(prefix+"on_dead", t.OnDead)...)
+	bad = append(bad, checkCallbacks(prefix+"follow_up", t.FollowUp)...)
 	bad = append(bad, t.Broadcast.check(prefix)...)
 	for key, value := range t.Require {
 		bad = checkText(bad, prefix+"require", key, prefix+"require", value)

@@ -134,6 +134,7 @@ func (p *clusterPlacement) check(t *Task, prefix string) []Field {
 		}
 		bad = append(bad, p.checkCallbackQueues(t.OnSuccess, prefix+"on_success")...)
 		bad = append(bad, p.checkCallbackQueues(t.OnDead, prefix+"on_dead")...)
+		bad = append(bad, p.checkCallbackQueues(t.FollowUp, prefix+"follow_up")...)
 	}
 	for i, parent := range t.AfterReceipts {
 		if parent.Cluster != p.clusterName() {

@@ -60,6 +60,9 @@ func featureLevelForTasks(tasks []Task) (level uint32) {
 }
 
 func (t *Task) featureLevel() uint32 {
+	if len(t.FollowUp) > 0 {
+		return feature.EndCallbacks
+	}
 	return max(t.plainLevel(), featureLevelForTasks(t.OnSuccess), featureLevelForTasks(t.OnDead))
 }
 

@@ -31,6 +31,7 @@ type TaskFilter struct {
 	// other fields match, so set some of those too.
 	Text      string
 	UniqueKey string // matches finished tasks too
+	RequestID string // matches the tasks that were created with this request id
 	Archived  *bool  // true: only archived tasks; false: no archived tasks; nil: both
 
 	// ScheduledFor selects SCHEDULED tasks by the reason why they wait: "delay", "retry", "snooze",
@@ -61,6 +62,7 @@ func (f TaskFilter) String() string {
 	add("error=", f.Error)
 	add("text=", f.Text)
 	add("unique=", f.UniqueKey)
+	add("request_id=", f.RequestID)
 	if f.Archived != nil {
 		add("archived=", strconv.FormatBool(*f.Archived))
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/internal/calls/handlerinfo"
 	"github.com/taskraft/taskraft/internal/calls/leaderconn"
 	"github.com/taskraft/taskraft/internal/calls/tracing"
@@ -104,10 +105,13 @@ type Task struct {
 	// task succeeds or fails permanently, and only once, even if the task is retried. A callback
 	// cannot have a RequestID, dependencies or callbacks of its own.
 	OnSuccess, OnDead []Task
+	// FollowUp holds callbacks that are submitted once when this task finishes in any state. Their input
+	// tells how it has ended. The restrictions of OnSuccess apply, and it needs feature level 8.
+	FollowUp []Task
 
 	// RequestID is an idempotency key, which makes a submit safe to retry from any process. Submits
 	// with the same queue, kind, key and content create one task within the queue's
-	// IdempotencyWindow. It is at most 128 bytes long.
+	// IdempotencyWindow. It is at most 128 bytes long. It also names the task: see [Client.FindByRequestID].
 	RequestID string
 
 	// Broadcast runs the task once on every matching worker.
@@ -156,6 +160,7 @@ func (t *Task) fillSpec(s *taskraftv1.TaskSpec) {
 	s.Broadcast = t.Broadcast.spec()
 	s.After, s.AfterItems = t.dependencyIDs(), t.AfterItems
 	s.OnSuccess, s.OnDead = toSpecs(t.OnSuccess), toSpecs(t.OnDead)
+	s.FollowUp = toSpecs(t.FollowUp)
 	s.Require = t.Require
 	s.Labels = t.Labels
 	s.Needs = t.Needs
@@ -356,6 +361,31 @@ func (c *Client) Find(ctx context.Context, uniqueKey string, opts ...ReadOption)
 	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
 		return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{
 			UniqueKey: uniqueKey, Queue: o.scope.Queue, Kind: o.scope.optionalKind(), Consistency: o.consistency, MinIndex: o.minIndex,
+		})
+	})
+	return c.loadUnlessKeepReferences(ctx, resp.GetTask(), err)
+}
+
+// FindByRequestID is like [Client.Get], for the newest task that was submitted with a request id. It
+// finds the task in any state, for as long as its record exists, and otherwise fails with
+// reason.TaskNotFound. Pass the task's id to [Client.Wait] or [Client.Cancel].
+//
+// If several queues or kinds use the request id, choose one with [WithKeyScope].
+func (c *Client) FindByRequestID(ctx context.Context, requestID string, opts ...ReadOption) (*taskraftv1.Task, error) {
+	const op = "find task"
+	if requestID == "" {
+		return nil, invalidArgument(op, fieldError("request_id", "missing"))
+	}
+	o := applyReadOptions(taskraftv1.Consistency_LINEARIZABLE, opts)
+	if bad := checkText(nil, "request_id", requestID, "queue", o.scope.Queue, "kind", o.scope.Kind); bad != nil {
+		return nil, invalidArgument(op, bad...)
+	}
+	resp, err := read(ctx, c, op, o, func(ctx context.Context, conn grpc.ClientConnInterface) (*taskraftv1.GetTaskResponse, error) {
+		if err := c.checkVersion(ctx, conn, feature.TaskNames); err != nil {
+			return nil, err
+		}
+		return taskraftv1.NewTaskServiceClient(conn).GetTask(ctx, &taskraftv1.GetTaskRequest{
+			RequestId: requestID, Queue: o.scope.Queue, Kind: o.scope.optionalKind(), Consistency: o.consistency, MinIndex: o.minIndex,
 		})
 	})
 	return c.loadUnlessKeepReferences(ctx, resp.GetTask(), err)

@@ -12,8 +12,8 @@ import (
 // Seal returns the task with its payload encrypted, ready to be submitted, scheduled or added to a
 // batch. The queue and kind are authenticated, and must not change afterwards.
 //
-// The callbacks in OnSuccess and OnDead are encrypted too. If a callback is for workers without
-// keys, add it after Seal. A payload that is already encrypted is left unchanged.
+// The callbacks in OnSuccess, OnDead and FollowUp are encrypted too. If a callback is for workers
+// without keys, add it after Seal. A payload that is already encrypted is left unchanged.
 func (k *Keys) Seal(t client.Task) (client.Task, error) {
 	var err error
 	if t.Payload, err = k.sealPayload(t.Queue, t.Kind, plaintext{data: t.Payload, contentType: t.ContentType}); err != nil {
@@ -24,6 +24,9 @@ func (k *Keys) Seal(t client.Task) (client.Task, error) {
 		return client.Task{}, err
 	}
 	if t.OnDead, err = k.sealAll(t.OnDead); err != nil {
+		return client.Task{}, err
+	}
+	if t.FollowUp, err = k.sealAll(t.FollowUp); err != nil {
 		return client.Task{}, err
 	}
 	return t, nil

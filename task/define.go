@@ -5,6 +5,7 @@ import (
 	"maps"
 
 	"github.com/taskraft/taskraft/client"
+	"github.com/taskraft/taskraft/worker"
 )
 
 // Option modifies a task before it is submitted. It can set the queue, delay, priority or any other
@@ -40,6 +41,9 @@ type Definition[In, Out any] struct {
 	kind  string
 	codec Codec
 	opts  []Option
+
+	limit       worker.Limit
+	isRetryable func(error) bool // nil if every error is
 }
 
 // Define creates a Definition. The options apply to every task of the kind, and the options of an
@@ -56,6 +60,24 @@ func Define[In, Out any](kind string, opts ...Option) *Definition[In, Out] {
 func (d *Definition[In, Out]) WithCodec(c Codec) *Definition[In, Out] {
 	clone := *d
 	clone.codec = c
+	return &clone
+}
+
+// WithLimit returns a copy of the Definition with a limit that applies across all workers. A worker
+// announces the limit if it has the handler of that copy.
+//
+//	var Sync = task.Define[Account, Report]("sync").WithLimit(worker.Limit{MaxRunning: 3})
+func (d *Definition[In, Out]) WithLimit(limit worker.Limit) *Definition[In, Out] {
+	clone := *d
+	clone.limit = limit
+	return &clone
+}
+
+// WithRetryIf returns a copy of the Definition whose tasks are retried only after the errors for which
+// isRetryable returns true. Any other error makes the task DEAD. See worker.RetryIf.
+func (d *Definition[In, Out]) WithRetryIf(isRetryable func(error) bool) *Definition[In, Out] {
+	clone := *d
+	clone.isRetryable = isRetryable
 	return &clone
 }
 

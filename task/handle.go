@@ -19,7 +19,8 @@ type Route struct {
 // needs [Workflow] instead.
 func Handle[In, Out any](d *Definition[In, Out], h func(ctx context.Context, in In) (Out, error)) Route {
 	handlerinfo.RegisterQueue(d.kind, d.defaultQueue)
-	return Route{Kind: d.kind, Handler: func(ctx context.Context, t *worker.Task) (worker.Result, error) {
+	handlerinfo.RegisterLimit(d.kind, d.limit)
+	handler := func(ctx context.Context, t *worker.Task) (worker.Result, error) {
 		var in In
 		if err := decode(d.codec, t.ContentType, t.Payload, &in); err != nil {
 			return worker.Result{}, worker.Permanent(fmt.Errorf("read the payload of a task of kind %s: %w", d.kind, handlerinfo.Redact(ctx, err)))
@@ -33,7 +34,11 @@ func Handle[In, Out any](d *Definition[In, Out], h func(ctx context.Context, in 
 			return worker.Result{}, worker.Permanent(fmt.Errorf("encode the result of a task of kind %s: %w", d.kind, handlerinfo.Redact(ctx, err)))
 		}
 		return worker.Result{Data: data, ContentType: d.codec.ContentType()}, nil
-	}}
+	}
+	if d.isRetryable != nil {
+		handler = worker.RetryIf(d.isRetryable)(handler)
+	}
+	return Route{Kind: d.kind, Handler: handler}
 }
 
 // Workflow is like [Handle], for a handler with steps and waits. See worker.Workflow.

@@ -14,10 +14,13 @@ import (
 // Input is a predecessor of the running task, such as a dependency, with its payload and result
 // decoded.
 type Input[In, Out any] struct {
-	ID      uint64
-	Payload In
-	Result  Out
-	Err     error // a *worker.CallError if the task did not succeed
+	ID        uint64
+	RequestID string // the request id that names the task, or ""
+	State     taskraftv1.TaskState
+	Reason    string // why the task is DEAD or CANCELLED, such as "expired" or "replaced"
+	Payload   In
+	Result    Out
+	Err       error // a *worker.CallError if the task did not succeed
 }
 
 // Inputs iterates over those inputs of the running task that have this Definition's kind. See
@@ -57,7 +60,7 @@ func (d *Definition[In, Out]) Results(ctx context.Context) ([]Out, error) {
 }
 
 func (d *Definition[In, Out]) decodeInput(ctx context.Context, raw worker.Input) (Input[In, Out], error) {
-	in := Input[In, Out]{ID: raw.ID}
+	in := Input[In, Out]{ID: raw.ID, RequestID: raw.RequestID, State: raw.State, Reason: raw.Reason}
 	if raw.Unavailable != "" {
 		return in, worker.Permanent(fmt.Errorf("input task %d is %s", raw.ID, raw.Unavailable))
 	}

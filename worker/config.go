@@ -28,6 +28,9 @@ const maxSlots = 4096
 type Queue struct {
 	Name   string
 	Weight int // relative to the worker's other queues, from 1 to 1000; 0 means 1
+	// Slots is the most slots of this worker that the queue's tasks may occupy. 0 means all. It needs
+	// feature level 8.
+	Slots int
 }
 
 // Settled is a master's response to the report of one attempt.
@@ -108,6 +111,9 @@ type Config struct {
 	// the worker receives only tasks of the listed kinds.
 	Handlers map[string]Handler
 	Default  Handler
+	// Limits maps task kinds to limits that apply across all workers. An entry takes precedence over
+	// the limit of the kind's task.Definition.
+	Limits map[string]Limit
 	// Programs lists the commands that this worker runs for tasks of the kind "command", spelled as
 	// in the task. Tasks with other commands go to other workers. An empty list means all commands.
 	Programs []string
@@ -246,7 +252,7 @@ func (c *Config) setDefaultsAndValidate(bootID string) error {
 	if slices.ContainsFunc(c.Middleware, func(m Middleware) bool { return m == nil }) {
 		errs = append(errs, errors.New("a middleware is nil"))
 	}
-	errs = append(errs, c.validateSchedules())
+	errs = append(errs, c.validateSchedules(), c.resolveLimits())
 	if c.Push != nil {
 		errs = append(errs, c.Push.validate(c))
 	}

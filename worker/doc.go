@@ -59,8 +59,9 @@
 //
 // [Progress] and [Output] report progress and live output, which `taskraft task logs -f` follows.
 // [TaskOf] returns the task from any context derived from the handler's. [Middleware] such as
-// [Recover], [Log] and [Timeout] wraps every handler. Broadcasts run one at a time, and do not take
-// a slot. [Collect] passes the items of many tasks to one call, such as a bulk insert.
+// [Recover], [Log], [Timeout] and [RetryIf] wraps every handler. A [Limit] throttles a kind across all
+// workers. Broadcasts run one at a time, and do not take a slot. [Collect] passes the items of many
+// tasks to one call, such as a bulk insert.
 //
 // # Failover
 //

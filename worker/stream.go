@@ -62,6 +62,9 @@ type stream struct {
 func (w *worker) runStream(ctx context.Context, conn grpc.ClientConnInterface) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	if err := w.cfg.checkLimitSupport(ctx, conn); err != nil {
+		return err
+	}
 	gs, err := taskraftv1.NewWorkerServiceClient(conn).Work(blobcall.WithBlobSupport(ctx))
 	if err != nil {
 		return err
@@ -161,7 +164,7 @@ func (w *worker) attachMessage(withheld int) *taskraftv1.Attach {
 		Held: w.table.prepareAttach(), ExitWhenDone: w.cfg.ExitWhenDone,
 		Host: w.host, Pid: uint32(os.Getpid()), Version: w.cfg.Version,
 		Stuck: w.table.stuckFences(), Steps: true, Has: w.cfg.Has, Withheld: uint32(withheld),
-		App: w.cfg.App, Declarations: w.declarer.declarations, Supervises: true, Compensates: true,
+		App: w.cfg.App, Declarations: w.declarer.declarations, Supervises: true, Compensates: true, Limits: w.cfg.announcedLimits(),
 	}
 	if w.cfg.App != "" { // for masters below feature level 8
 		a.Schedules = w.declarer.revisions
@@ -176,7 +179,7 @@ func (w *worker) attachMessage(withheld int) *taskraftv1.Attach {
 		a.Programs = w.cfg.Programs
 	}
 	for _, q := range w.cfg.Queues {
-		a.Queues = append(a.Queues, &taskraftv1.QueueWeight{Queue: q.Name, Weight: uint32(q.Weight)})
+		a.Queues = append(a.Queues, &taskraftv1.QueueWeight{Queue: q.Name, Weight: uint32(q.Weight), Slots: uint32(q.Slots)})
 	}
 	if w.cfg.TTL > 0 {
 		a.Ttl = durationpb.New(w.cfg.TTL)

@@ -24,6 +24,7 @@ type Task struct {
 	Attempt     int    // the attempt number, from 1; suspensions and releases also raise it
 	Worker      string // this worker's id
 	Queue, Kind string
+	RequestID   string // the request id that names the task, or ""
 	Payload     []byte
 	ContentType string
 	// Deadline is when the attempt times out, or zero if there is no limit. If an upload has to

@@ -20,6 +20,7 @@ type Input struct {
 	Unavailable string
 	State       taskraftv1.TaskState
 	Queue, Kind string
+	RequestID   string // the request id that names the task, or ""
 	Payload     []byte
 	ContentType string
 	Result      Result
@@ -58,7 +59,7 @@ func Inputs(ctx context.Context) iter.Seq2[Input, error] {
 
 func openInput(sealer Sealer, raw *taskraftv1.Input) (Input, error) {
 	in := Input{
-		ID: raw.GetId(), Unavailable: raw.GetUnavailable(), State: raw.GetState(), Queue: raw.GetQueue(), Kind: raw.GetKind(),
+		ID: raw.GetId(), Unavailable: raw.GetUnavailable(), State: raw.GetState(), Queue: raw.GetQueue(), Kind: raw.GetKind(), RequestID: raw.GetRequestId(),
 		Payload: raw.GetPayload(), ContentType: raw.GetContentType(), Error: raw.GetError(), Reason: raw.GetReason(),
 		Result: Result{Data: raw.GetResult(), ContentType: raw.GetResultContentType()},
 	}

@@ -109,7 +109,7 @@ func (h History) toAssignment() (*taskraftv1.Assignment, error) {
 	a := &taskraftv1.Assignment{
 		Task: t.GetId(), Fence: 1, Queue: spec.GetQueue(), Kind: spec.GetKind(), Payload: spec.GetPayload(), ContentType: spec.GetContentType(),
 		Attempt: t.GetAttempts() + 1, MaxAttempts: uint32(spec.GetMaxAttempts()), SubmitTime: t.GetSubmitTime(), Labels: spec.GetLabels(),
-		Schedule: t.GetSchedule(), FireTime: t.GetFireTime(), Waits: t.GetWaits(), PayloadBlob: spec.GetPayloadBlob(),
+		Schedule: t.GetSchedule(), FireTime: t.GetFireTime(), Waits: t.GetWaits(), PayloadBlob: spec.GetPayloadBlob(), RequestId: spec.GetRequestId(),
 	}
 	for _, s := range t.GetSteps() {
 		switch s.GetKind() {

@@ -76,7 +76,7 @@ func checkRepresentable(prefix string, spec *taskraftv1.TaskSpec) error {
 	for _, callbacks := range []struct {
 		key   string
 		tasks []*taskraftv1.TaskSpec
-	}{{"on_success", spec.GetOnSuccess()}, {"on_dead", spec.GetOnDead()}} {
+	}{{"on_success", spec.GetOnSuccess()}, {"on_dead", spec.GetOnDead()}, {"follow_up", spec.GetFollowUp()}} {
 		for i, t := range callbacks.tasks {
 			if err := checkRepresentable(fmt.Sprintf("%s%s[%d].", prefix, callbacks.key, i), t); err != nil {
 				return err
@@ -88,7 +88,7 @@ func checkRepresentable(prefix string, spec *taskraftv1.TaskSpec) error {
 
 // Overlay returns t with the options that are set in spec. Options that spec does not set keep
 // their values from t, with these exceptions:
-//   - Traceparent, Tracestate, Attachments, AfterItems, OnSuccess and OnDead always come from spec.
+//   - Traceparent, Tracestate, Attachments, AfterItems and the callbacks always come from spec.
 //   - If spec has a unique key, the fields UniqueUntil… come from spec too.
 //   - If spec sets one option of a pair, it replaces both. The pairs are Payload and PayloadBlob,
 //     Delay and RunAt, and BackoffBase and BackoffMax.
@@ -138,6 +138,7 @@ func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 		t.AfterRun = p == taskraftv1.AfterPolicy_AFTER_RUN
 	}
 	t.OnSuccess, t.OnDead = toCallbacks(spec.GetOnSuccess()), toCallbacks(spec.GetOnDead())
+	t.FollowUp = toCallbacks(spec.GetFollowUp())
 	if b := spec.GetBroadcast(); b != nil {
 		t.Broadcast = &client.Broadcast{
 			Selector: b.GetSelector(), Require: int(b.GetRequire()), Deadline: b.GetDeadline().AsDuration(), LateJoiners: b.GetLateJoiners(),
@@ -152,7 +153,7 @@ func Overlay(t client.Task, spec *taskraftv1.TaskSpec) client.Task {
 	return t
 }
 
-// toCallbacks converts the specs of on_success or on_dead to client tasks.
+// toCallbacks converts the specs of callbacks to client tasks.
 func toCallbacks(specs []*taskraftv1.TaskSpec) (out []client.Task) {
 	for _, spec := range specs {
 		out = append(out, Overlay(client.Task{}, spec))

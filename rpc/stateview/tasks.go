@@ -19,9 +19,18 @@ func (v View) Task(id uint64) (t *fsm.Task, known bool) {
 	return v.redact(t), true
 }
 
-// TasksOfRequest returns the ids of the tasks with an idempotency key, in any queue and kind.
+// TasksOfRequest returns the ids of the tasks with a request id, in any queue and kind. They may repeat.
 func (v View) TasksOfRequest(key string) []uint64 {
-	return slices.DeleteFunc(v.m.TasksOfRequest(key), v.isHidden)
+	const maxBeyondWindow = 20
+	ids := slices.DeleteFunc(v.m.TasksOfRequest(key), v.isHidden)
+	limit := len(ids) + maxBeyondWindow
+	for t := range v.Find(new(fsmpb.TaskFilter), 0, fsm.WithRequestID(key)) {
+		if len(ids) == limit {
+			break
+		}
+		ids = append(ids, t.ID)
+	}
+	return ids
 }
 
 // TasksOfUniqueKey returns the ids of the tasks that hold a unique key, in any queue and kind.

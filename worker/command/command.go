@@ -35,6 +35,9 @@ type Config struct {
 	Allow []string
 	// Grace is the time between SIGTERM and SIGKILL. The default is 5 s.
 	Grace time.Duration
+	// RetryOnExit, unless it is empty, lists the exit statuses that are worth a retry. Any other status
+	// makes the task DEAD. A command that a signal has ended is always retried.
+	RetryOnExit []int
 	// MaxResult limits the result in bytes. The default is 64 KiB. The tails of standard output and
 	// standard error each get a little under half of it.
 	MaxResult int
@@ -91,6 +94,7 @@ type runner struct {
 	cache           fileCache
 	oom             oomCounter
 	limits          Limits
+	retryOnExit     []int
 	log             *slog.Logger
 
 	sandbox        *sandbox // nil if commands are not sandboxed
@@ -151,7 +155,7 @@ func newRunner(cfg Config) (*runner, error) {
 	r := &runner{
 		allow: allow, limits: cfg.Limits, killGracePeriod: cfg.Grace, stuckTimeout: 5 * time.Second,
 		maxOutputBytes: (cfg.MaxResult - resultOverheadBytes) / 2, log: cfg.Logger, stop: cfg.Stop, stopNow: cfg.StopNow,
-		signalGroup: signalGroup, killRun: killRun, env: selectEnv(defaultPassEnv, nil), devices: listedDevices(),
+		signalGroup: signalGroup, killRun: killRun, env: selectEnv(defaultPassEnv, nil), devices: listedDevices(), retryOnExit: cfg.RetryOnExit,
 	}
 	r.env = append(r.env, selectEnv(cfg.PassEnv, func(name string) {
 		r.log.Warn("cannot pass this environment variable to commands: it is not set for the worker", "name", name)
@@ -240,7 +244,11 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 	if err != nil && oom != "" {
 		err = fmt.Errorf("%w (%s)", err, oom)
 	}
-	if err != nil && isRunTask(t) && exit.cause == nil {
+	switch {
+	case err == nil || exit.cause != nil:
+	case len(r.retryOnExit) > 0 && res.Signal == "" && !slices.Contains(r.retryOnExit, res.ExitCode):
+		err = worker.Permanent(err)
+	case isRunTask(t):
 		err = retryElsewhere(err, elapsed)
 	}
 	if p.HasFiles() || (isRunTask(t) && ws.work != nil) {
@@ -265,6 +273,9 @@ func (r *runner) environ(ctx context.Context, p *payload, t *worker.Task, ws wor
 		r.warnAboutGPUSharing(slices.Max(t.GPUs) + 1)
 	}
 	env = append(env, gpuVariables(t.GPUs, r.devices, p.Env)...)
+	if t.RequestID != "" {
+		env = append(env, "TASKRAFT_REQUEST_ID="+t.RequestID)
+	}
 	if t.Schedule != "" {
 		env = append(env, "TASKRAFT_SCHEDULE="+t.Schedule)
 	}

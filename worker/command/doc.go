@@ -27,15 +27,16 @@
 // No shell is involved, so argv reaches the command byte for byte. The allowed commands are fixed
 // when the worker starts. A command inherits PATH, HOME, LANG and a few other environment
 // variables. It also gets the payload's env, and TASKRAFT_TASK, TASKRAFT_FENCE, TASKRAFT_ATTEMPT,
-// TASKRAFT_FAILURES, TASKRAFT_LAST_ATTEMPT, TASKRAFT_WORKER and TASKRAFT_RUN. A task of a schedule
-// additionally gets TASKRAFT_SCHEDULE, and its scheduled time in TASKRAFT_FIRE_TIME. A task that
-// needs GPUs gets their numbers in TASKRAFT_GPUS, and CUDA_VISIBLE_DEVICES selects them.
+// TASKRAFT_FAILURES, TASKRAFT_LAST_ATTEMPT, TASKRAFT_WORKER and TASKRAFT_RUN, and a task with a request
+// id gets TASKRAFT_REQUEST_ID. A task of a schedule additionally gets TASKRAFT_SCHEDULE, and its scheduled
+// time in TASKRAFT_FIRE_TIME. A task that needs GPUs gets their numbers in TASKRAFT_GPUS, and
+// CUDA_VISIBLE_DEVICES selects them.
 //
 // # Exit status
 //
 //	0                          the task succeeds
 //	126, 127                   the task is DEAD: the command cannot be run
-//	any other, or a signal     the attempt fails and is retried; the result is kept
+//	any other, or a signal     the attempt fails and is retried (see Config.RetryOnExit); the result is kept
 //	invalid payload            the task is DEAD
 //	missing or not allowed     the task is released to another worker (worker.CannotRun)
 //	out of memory or processes the task is released (worker.Unwell)

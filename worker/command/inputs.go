@@ -33,6 +33,9 @@ func describeInput(in worker.Input) map[string]any {
 		return map[string]any{"id": in.ID, "unavailable": in.Unavailable}
 	}
 	fields := map[string]any{"id": in.ID, "state": in.State.String(), "queue": in.Queue, "kind": in.Kind, "error": in.Error, "reason": in.Reason}
+	if in.RequestID != "" {
+		fields["request_id"] = in.RequestID
+	}
 	for name, data := range map[string][]byte{"payload": in.Payload, "result": in.Result.Data} {
 		switch {
 		case !utf8.Valid(data):

@@ -42,6 +42,7 @@ func (ep *endpoint) newRequest(ctx context.Context, t *worker.Task) (*http.Reque
 	set("Taskraft-Last-Attempt", strconv.FormatBool(worker.IsLastAttempt(ctx)))
 	set("Taskraft-Queue", escapeHeader(t.Queue))
 	set("Taskraft-Kind", escapeHeader(t.Kind))
+	set("Taskraft-Request-Id", escapeHeader(t.RequestID))
 	set("Taskraft-Schedule", escapeHeader(t.Schedule))
 	if !t.FireTime.IsZero() {
 		set("Taskraft-Fire-Time", t.FireTime.UTC().Format(time.RFC3339))

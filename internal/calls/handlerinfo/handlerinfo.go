@@ -72,6 +72,19 @@ func RegisteredQueue(kind string) string {
 	return queue.(func() string)()
 }
 
+// limitsByKind maps a task kind to the worker.Limit of the kind's task.Definition.
+var limitsByKind sync.Map
+
+// RegisterLimit records the worker.Limit of a task kind. Package task calls it when it creates the
+// handler for a task.Definition. A registry is needed, because a handler may be wrapped in others.
+func RegisterLimit(kind string, limit any) { limitsByKind.Store(kind, limit) }
+
+// RegisteredLimit returns the last argument of RegisterLimit for a task kind, or nil.
+func RegisteredLimit(kind string) any {
+	limit, _ := limitsByKind.Load(kind)
+	return limit
+}
+
 type plainStepsKey struct{}
 
 // WithPlainSteps returns a context that does or does not allow steps outside a workflow. Middleware

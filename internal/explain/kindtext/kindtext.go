@@ -3,6 +3,7 @@ package kindtext
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/taskraft/taskraft/internal/input/quantity"
@@ -58,4 +59,34 @@ func Coverage(report *taskraftv1.ListKindsResponse) string {
 		return fmt.Sprintf("Covers the last %s.", coveredText)
 	}
 	return fmt.Sprintf("Covers only the last %s of %s: this master has no earlier statistics.", coveredText, quantity.FormatDuration(window))
+}
+
+// Limit describes the limits of a row's kind, as in "3 at once, 10/s". It returns "" if there are none.
+func Limit(k *taskraftv1.KindStats) string { return describeLimit(k.GetMaxRunning(), k.GetRateLimit()) }
+
+// WorkerLimits describes each limit that a worker has announced for a kind or a queue.
+func WorkerLimits(w *taskraftv1.Worker) (limits []string) {
+	for _, l := range w.GetLimits() {
+		limits = append(limits, fmt.Sprintf("kind %s: %s", l.GetKind(), describeLimit(l.GetMaxRunning(), l.GetRate())))
+	}
+	for _, q := range w.GetQueues() {
+		if q.GetSlots() != 0 {
+			limits = append(limits, fmt.Sprintf("queue %s: %d of its slots", q.GetQueue(), q.GetSlots()))
+		}
+	}
+	return limits
+}
+
+func describeLimit(maxRunning uint32, rate *taskraftv1.RateLimit) string {
+	var parts []string
+	if maxRunning != 0 {
+		parts = append(parts, fmt.Sprintf("%d at once", maxRunning))
+	}
+	if rate != nil {
+		parts = append(parts, quantity.FormatRate(rate.GetTokens(), rate.GetPeriod().AsDuration()))
+	}
+	if rate.GetBurst() > 1 {
+		parts = append(parts, fmt.Sprintf("burst %d", rate.GetBurst()))
+	}
+	return strings.Join(parts, ", ")
 }

@@ -167,6 +167,10 @@ func (b *timelineBuilder) explainWhyNotStarted(p *Part) {
 		p.Why = fmt.Sprintf("the queue is at its concurrency limit of %d", q.GetSettings().GetMaxRunning())
 	case q.GetHeldBy() == "rate":
 		p.Why = "the queue is at its rate limit"
+	case b.task.GetHeldBy() == "kind_concurrency":
+		p.Why = "its kind is at the concurrency limit that its workers announce"
+	case b.task.GetHeldBy() == "kind_rate":
+		p.Why = "its kind is at the rate limit that its workers announce"
 	case spec.GetConcurrencyKey() != "" && perKey == 1:
 		p.Why = "only one task with its concurrency key runs at a time:"
 		p.Text = spec.GetConcurrencyKey()

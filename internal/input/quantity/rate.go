@@ -3,6 +3,7 @@ package quantity
 import (
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -26,4 +27,13 @@ func ParseRate(s string) (n uint64, period time.Duration, err error) {
 		return 0, 0, invalid
 	}
 	return n, period, nil
+}
+
+// FormatRate formats a rate in the syntax of ParseRate.
+func FormatRate(tokens uint32, period time.Duration) string {
+	text := FormatDuration(period)
+	if unit, ok := strings.CutPrefix(text, "1"); ok && (unit == "s" || unit == "m" || unit == "h" || unit == "ms") {
+		text = unit
+	}
+	return strconv.FormatUint(uint64(tokens), 10) + "/" + text
 }

@@ -203,7 +203,7 @@ func splitCommand(path string, spec *taskraftv1.TaskSpec) error {
 	for _, followUps := range []struct {
 		key   string
 		tasks []*taskraftv1.TaskSpec
-	}{{"on_success", spec.GetOnSuccess()}, {"on_dead", spec.GetOnDead()}} {
+	}{{"on_success", spec.GetOnSuccess()}, {"on_dead", spec.GetOnDead()}, {"follow_up", spec.GetFollowUp()}} {
 		for i, next := range followUps.tasks {
 			if err := splitCommand(indexPath(joinPath(path, followUps.key), i), next); err != nil {
 				return err

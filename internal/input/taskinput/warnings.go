@@ -87,7 +87,7 @@ func anyTaskNeedsSecondPass(tasks ...*taskraftv1.TaskSpec) bool {
 		if t.GetKind() == "" && t.GetCmd() == "" && len(t.GetPayload()) == 0 {
 			return true
 		}
-		if mayBePlainText(t.GetPayload()) || (len(t.GetOnSuccess()) > 0 && anyTaskNeedsSecondPass(t.GetOnSuccess()...)) || (len(t.GetOnDead()) > 0 && anyTaskNeedsSecondPass(t.GetOnDead()...)) {
+		if mayBePlainText(t.GetPayload()) || anyTaskNeedsSecondPass(slices.Concat(t.GetOnSuccess(), t.GetOnDead(), t.GetFollowUp())...) {
 			return true
 		}
 	}

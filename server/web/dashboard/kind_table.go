@@ -13,7 +13,7 @@ import (
 
 // kindTableTemplate draws a kindTable, for the Kinds page and for the page of each queue.
 var kindTableTemplate = sync.OnceValue(func() *template.Template {
-	funcs := template.FuncMap{"kindName": kindtext.Kind, "queueName": kindtext.Queue, "rate": kindtext.Rate, "share": kindtext.Share}
+	funcs := template.FuncMap{"kindName": kindtext.Kind, "queueName": kindtext.Queue, "rate": kindtext.Rate, "share": kindtext.Share, "limit": kindtext.Limit}
 	return template.Must(template.New("table.html").Funcs(templateFuncs).Funcs(funcs).ParseFS(embeddedFiles, "pages/kinds/table.html"))
 })
 
@@ -34,7 +34,7 @@ func newKindTable(r *http.Request, report *taskraftv1.ListKindsResponse, window 
 // kindRow is a row of a kindTable. A URL is empty if the row has no such link.
 type kindRow struct {
 	*taskraftv1.KindStats
-	TasksURL, RunningURL, ErrorsURL string
+	TasksURL, RunningURL, ReadyURL, ErrorsURL string
 }
 
 // Draw returns the table as HTML, followed by notes about its figures.
@@ -70,6 +70,8 @@ func (t *kindTable) newRow(k *taskraftv1.KindStats) kindRow {
 	row.TasksURL = pageURL("ui/tasks", filter)
 	filter["state"] = []string{"RUNNING", "STOPPING"}
 	row.RunningURL = pageURL("ui/tasks", filter)
+	filter["state"] = []string{"READY"}
+	row.ReadyURL = pageURL("ui/tasks", filter)
 	return row
 }
 

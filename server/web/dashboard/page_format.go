@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/taskraft/taskraft/fsm/traceback"
+	"github.com/taskraft/taskraft/internal/explain/kindtext"
 	"github.com/taskraft/taskraft/internal/explain/scheduled"
 	"github.com/taskraft/taskraft/internal/explain/timeline"
 	"github.com/taskraft/taskraft/internal/input/quantity"
@@ -48,7 +49,8 @@ var templateFuncs = template.FuncMap{
 	"usedAttempts": timeline.UsedAttempts, "errorRows": newErrorRows, "groupID": groupID, "headline": traceback.Summary, "lastAttempt": lastAttempt, "waitReason": scheduled.ReasonOf, "plural": plural, "size": func(n uint64) string { return quantity.FormatSize(int64(n)) }, "iso": formatISOTimestamp, "moment": formatDateTime, "rfc": formatRFC3339,
 	"failure": failureText, "snoozeMessage": snoozeMessage,
 	"eventLabel": eventLabel, "holdLabel": holdLabel, "causeLabel": causeLabel, "reasonLabel": reasonLabel, "rejectionLabel": rejectionLabel, "countReachable": countReachable,
-	"answer": targetStateText, "author": parseAuthor, "masterPage": masterURL, "plain": formatEnumName, "saved": func(list string) downloadLinks { return newDownloadLinks(list, nil) }, "stamp": formatColumnTime, "tasksIn": newTaskListLink, "schedulePage": scheduleURL,
+	"workerLimits": kindtext.WorkerLimits,
+	"answer":       targetStateText, "author": parseAuthor, "masterPage": masterURL, "plain": formatEnumName, "saved": func(list string) downloadLinks { return newDownloadLinks(list, nil) }, "stamp": formatColumnTime, "tasksIn": newTaskListLink, "schedulePage": scheduleURL,
 }
 
 // revealInvisible replaces the unprintable characters in s with visible symbols. These are control

@@ -43,12 +43,14 @@ func eventLabel(name string) string { return cmp.Or(eventLabels[name], formatEnu
 
 // holdLabels explains the values of Queue.held_by and Task.upload_held_by.
 var holdLabels = map[string]string{
-	"handler":     "held by a handler",
-	"concurrency": "at concurrency limit",
-	"rate":        "at rate limit",
-	"blobs_full":  "storage for large values is full",
-	"disk_low":    "cluster is low on disk space",
-	"memory_low":  "cluster is low on memory",
+	"handler":          "held by a handler",
+	"concurrency":      "at concurrency limit",
+	"rate":             "at rate limit",
+	"kind_concurrency": "at a kind's concurrency limit",
+	"kind_rate":        "at a kind's rate limit",
+	"blobs_full":       "storage for large values is full",
+	"disk_low":         "cluster is low on disk space",
+	"memory_low":       "cluster is low on memory",
 }
 
 // holdLabel returns the label of a reason why tasks cannot start or upload.

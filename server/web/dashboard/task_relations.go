@@ -204,11 +204,15 @@ func (b *relationBuilder) addSuccessors(t *taskraftv1.Task, followUps []uint64) 
 			b.After = append(b.After, b.newGroup(g.title, ids))
 		}
 	}
+	onSuccess, onDead := t.GetSpec().GetOnSuccess(), t.GetSpec().GetOnDead()
+	if t.GetState() == taskraftv1.TaskState_SUCCEEDED {
+		onSuccess, onDead = nil, nil
+	}
 	for _, g := range []struct {
 		title string
 		specs []*taskraftv1.TaskSpec
-	}{{"Callbacks on success", t.GetSpec().GetOnSuccess()}, {"Callbacks on permanent failure", t.GetSpec().GetOnDead()}} {
-		if len(g.specs) == 0 || t.GetState() == taskraftv1.TaskState_SUCCEEDED {
+	}{{"Callbacks on success", onSuccess}, {"Callbacks on permanent failure", onDead}, {"Callbacks on every ending", t.GetSpec().GetFollowUp()}} {
+		if len(g.specs) == 0 {
 			continue
 		}
 		x := relationGroup{Title: g.title}

@@ -171,7 +171,7 @@ func (f *rerunForm) buildRequest() (path string, body map[string]any) {
 // that option itself or got the value from its queue, and setting it explicitly would keep the copy
 // out of the archive.
 var uncopiedOptions = []string{
-	"request_id", "unique_key", "unique_until", "after", "after_policy", "on_success", "on_dead", "broadcast", "traceparent", "tracestate", "retain",
+	"request_id", "unique_key", "unique_until", "after", "after_policy", "on_success", "on_dead", "follow_up", "broadcast", "traceparent", "tracestate", "retain",
 }
 
 // copiedOptions returns the options of a task's copy that the form does not show, as the API's JSON.

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"unicode"
@@ -11,14 +12,34 @@ type pairsValue struct {
 	p        *map[string]string
 	maxItems int
 	joined   bool // one flag may contain several comma-separated pairs
+	// convert, unless it is nil, gets the pairs after each Set, and can reject them.
+	convert func(map[string]string) error
 }
 
 // Pairs returns a Value for up to maxItems key=value pairs. Each pair needs its own flag, so a
 // comma in a flag is part of the value.
-func Pairs(p *map[string]string, maxItems int) Value { return &pairsValue{p, maxItems, false} }
+func Pairs(p *map[string]string, maxItems int) Value { return &pairsValue{p: p, maxItems: maxItems} }
 
 // JoinedPairs is like Pairs, but commas separate pairs even within one flag.
-func JoinedPairs(p *map[string]string, maxItems int) Value { return &pairsValue{p, maxItems, true} }
+func JoinedPairs(p *map[string]string, maxItems int) Value {
+	return &pairsValue{p: p, maxItems: maxItems, joined: true}
+}
+
+// PairsOf is like JoinedPairs, but parses each value with a Value that newValue returns.
+func PairsOf[T any](p *map[string]T, maxItems int, newValue func(*T) Value) Value {
+	convert := func(texts map[string]string) error {
+		*p = make(map[string]T, len(texts))
+		for _, key := range slices.Sorted(maps.Keys(texts)) {
+			var value T
+			if err := newValue(&value).Set([]string{texts[key]}); err != nil {
+				return fmt.Errorf("%q: %w", key+"="+texts[key], err)
+			}
+			(*p)[key] = value
+		}
+		return nil
+	}
+	return &pairsValue{p: new(map[string]string), maxItems: maxItems, joined: true, convert: convert}
+}
 
 func (v *pairsValue) Set(texts []string) error {
 	if len(texts) > v.maxItems {
@@ -40,6 +61,9 @@ func (v *pairsValue) Set(texts []string) error {
 		m[key] = value
 	}
 	*v.p = m
+	if v.convert != nil {
+		return v.convert(m)
+	}
 	return nil
 }
 

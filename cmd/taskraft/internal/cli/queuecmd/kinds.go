@@ -1,6 +1,7 @@
 package queuecmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -29,13 +30,15 @@ func queueKindsCommand(a *app.App) *cobra.Command {
 	}}
 	return a.Command(app.Spec{
 		Use: "kinds [QUEUE] [flags]", Short: "Show which kinds of tasks occupy the workers",
-		Long: `Show the run time, rate, failures and latency of each kind of task, in one queue or in all
-queues that you may watch. The kind with the most run time comes first.
+		Long: `Show the run time, backlog, rate, failures and latency of each kind of task, in one queue or in
+all queues that you may watch. The kind with the most run time comes first.
 
 RUN TIME is how long attempts have occupied worker slots, including attempts that are still
 running, and SHARE is the kind's part of all listed run time. RATE counts the attempts that
 have ended. The percentiles of run and wait times are approximate: they can be off by up to a
-factor of two. All commands have the kind "command".`,
+factor of two. All commands have the kind "command".
+
+READY is the kind's backlog now, and LIMIT is the limit that its workers announce.`,
 		Example: "  taskraft queue kinds --window 5m    # which job is using the workers now?\n  taskraft queue kinds mail -o wide",
 		Rows:    slices.Concat(rows, a.DataRows()),
 		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
@@ -100,6 +103,9 @@ func newKindList(a *app.App) *show.List[*taskraftv1.KindStats] {
 		duration("RUN TIME", 0, K.GetRunTime),
 		{Head: "SHARE", Right: true, Cell: kindtext.Share},
 		number("RUNNING", 0, K.GetRunning),
+		number("READY", 0, K.GetReady),
+		{Head: "LIMIT", Drop: 1, Cell: func(k K) string { return cmp.Or(kindtext.Limit(k), "-") }},
+		{Head: "HELD BY", Drop: 2, Cell: func(k K) string { return cmp.Or(k.GetHeldBy(), "-") }},
 		number("STUCK", 1, K.GetStuck),
 		{Head: "RATE", Right: true, Drop: 1, Cell: kindtext.Rate},
 		failures,

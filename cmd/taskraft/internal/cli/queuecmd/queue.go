@@ -134,7 +134,7 @@ func settingFields(q *taskraftv1.Queue) []string {
 	add(s != nil && s.MaxRunning != nil, "max running", strconv.Itoa(int(s.GetMaxRunning())))
 	add(s != nil && s.MaxRunningPerKey != nil, "max running per key", strconv.Itoa(int(s.GetMaxRunningPerKey())))
 	rate := func(name string, r *taskraftv1.RateLimit) {
-		add(r != nil, name, fmt.Sprintf("%s, burst %d", rateText(r.GetTokens(), r.GetPeriod().AsDuration()), r.GetBurst()))
+		add(r != nil, name, fmt.Sprintf("%s, burst %d", quantity.FormatRate(r.GetTokens(), r.GetPeriod().AsDuration()), r.GetBurst()))
 	}
 	rate("rate", s.GetRate())
 	rate("rate per key", s.GetRatePerKey())

@@ -3,7 +3,6 @@ package queuecmd
 import (
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/phrase"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings"
-	"github.com/taskraft/taskraft/internal/input/quantity"
 	"github.com/taskraft/taskraft/internal/input/tasklimit"
 )
 
@@ -81,13 +79,13 @@ func (f *queueFlags) rows() settings.Table {
 		{Flag: "max-running", Arg: "N", Value: settings.Int(&f.baseSettings.MaxRunning, 1, 1_000_000, nil), Doc: "concurrency limit: maximum number of running tasks across all workers"},
 		{Flag: "max-running-per-key", Arg: "N", Value: settings.Int(&f.baseSettings.MaxRunningPerKey, 1, 1_000_000, nil), Doc: "concurrency limit for each concurrency key (default 1)"},
 		{Flag: "ordered", Value: settings.SwitchOrMode(&f.orderingMode, "strict"), Doc: "run the tasks of each concurrency key in order (FIFO), also across retries; with --ordered=strict a DEAD task blocks its key until it is retried or deleted"},
-		{Flag: "rate", Arg: "N/PERIOD", Value: rateValue{&f.rate}, Doc: "rate limit: maximum number of attempts started per period, across all workers", Example: "100/s"},
+		{Flag: "rate", Arg: "N/PERIOD", Value: app.RateValue(&f.rate), Doc: "rate limit: maximum number of attempts started per period, across all workers", Example: "100/s"},
 		{Flag: "burst", Arg: "N", Value: settings.Int(&f.burst, 1, 1_000_000, nil), Doc: "with --rate: number of attempts that can start together (default 1)"},
 		{Flag: "ageing", Arg: "DURATION", Value: settings.Duration(&f.baseSettings.Ageing, time.Millisecond, year), Doc: "raise a task's priority by one level each time it has waited this long", Example: "1m"},
 		{Flag: "share", Value: settings.OptionalSwitch(&f.baseSettings.Share, &f.hasShare), Doc: "fair scheduling: serve concurrency keys round-robin, regardless of their backlog"},
 		{Flag: "key-limit", Arg: "KEY=N", List: true, Whole: true, Value: settings.List(&f.keyLimits, nil), Doc: "concurrency limit of one key, in place of --max-running-per-key; may be repeated; 0 removes it", Example: "tenant-7=20"},
 		{Flag: "weight", Arg: "KEY=N", List: true, Value: settings.Pairs(&f.weights, 1000), Doc: "with --share: relative weight of a concurrency key; may be repeated; 1 resets it", Example: "tenant-7=3"},
-		{Flag: "rate-per-key", Arg: "N/PERIOD", Value: rateValue{&f.ratePerKey}, Doc: "rate limit for each concurrency key", Example: "10/s"},
+		{Flag: "rate-per-key", Arg: "N/PERIOD", Value: app.RateValue(&f.ratePerKey), Doc: "rate limit for each concurrency key", Example: "10/s"},
 		{Flag: "burst-per-key", Arg: "N", Value: settings.Int(&f.burstPerKey, 1, 1_000_000, nil), Doc: "with --rate-per-key: number of attempts per key that can start together (default 1)"},
 		{Flag: "max-tasks", Arg: "N", Value: settings.Int(&f.maxTasks, 0, 1<<40, &f.hasMaxTasks), Doc: "maximum number of unfinished tasks; further submits are rejected"},
 		{Flag: "max-bytes", Arg: "SIZE", Value: trackedSize(&f.maxBytes, &f.hasMaxBytes), Doc: "maximum total size of unfinished tasks: payloads, steps, signals and waiting follow-ups", Example: "64MiB"},
@@ -236,33 +234,4 @@ func (f *queueFlags) settings() client.QueueSettings {
 		s.Unset = append(s.Unset, strings.ReplaceAll(name, "-", "_"))
 	}
 	return s
-}
-
-// rateValue parses N/PERIOD, as in 100/s, 10/m or 5/10s.
-type rateValue struct{ p *client.RateLimit }
-
-func (v rateValue) Set(texts []string) error {
-	invalid := &settings.Invalid{Problem: "not a rate", Want: "N/PERIOD, as in 100/s, 10/m or 5/10s; N at most 1000000, PERIOD 1ms to 24h, at most one per microsecond"}
-	n, d, err := quantity.ParseRate(texts[0])
-	if err != nil || n == 0 || n > 1_000_000 || d < max(time.Millisecond, time.Duration(n)*time.Microsecond) || d > 24*time.Hour {
-		return invalid
-	}
-	v.p.Tokens, v.p.Period = uint32(n), d
-	return nil
-}
-
-func (v rateValue) String() string {
-	if v.p.Tokens == 0 {
-		return ""
-	}
-	return rateText(v.p.Tokens, v.p.Period)
-}
-
-// rateText formats a rate in the syntax of rateValue.
-func rateText(tokens uint32, period time.Duration) string {
-	text := settings.ShortDuration(period)
-	if unit, ok := strings.CutPrefix(text, "1"); ok && (unit == "s" || unit == "m" || unit == "h" || unit == "ms") {
-		text = unit
-	}
-	return strconv.FormatUint(uint64(tokens), 10) + "/" + text
 }

@@ -25,7 +25,7 @@ func completeEdit(ctx context.Context, c *client.Client, s *client.Schedule) err
 	spec := stored.GetSpec()
 	task := taskjson.Overlay(client.Task{}, spec.GetTask())
 	s.Task = taskarg.OverlayTask(task, s.Task.Spec())
-	s.Task.OnSuccess, s.Task.OnDead = task.OnSuccess, task.OnDead // an overlay replaces them, and no flag sets them
+	s.Task.OnSuccess, s.Task.OnDead, s.Task.FollowUp = task.OnSuccess, task.OnDead, task.FollowUp // an overlay replaces them, and no flag sets them
 	s.TimeZone = cmp.Or(s.TimeZone, spec.GetTimeZone())
 	s.Overlap = cmp.Or(s.Overlap, spec.GetOverlap())
 	s.Jitter = cmp.Or(s.Jitter, spec.GetJitter().AsDuration())

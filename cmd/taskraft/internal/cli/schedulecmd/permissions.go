@@ -110,7 +110,7 @@ func (p *callerPermissions) checkSubmit(schedule string, task *taskraftv1.TaskSp
 	if err := p.requireRole(role, task, "apply schedule "+schedule); err != nil {
 		return err
 	}
-	for _, callback := range slices.Concat(task.GetOnSuccess(), task.GetOnDead()) {
+	for _, callback := range slices.Concat(task.GetOnSuccess(), task.GetOnDead(), task.GetFollowUp()) {
 		if err := p.checkSubmit(schedule, callback); err != nil {
 			return err
 		}

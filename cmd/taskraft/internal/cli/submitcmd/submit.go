@@ -127,9 +127,9 @@ with a header row. Columns such as label.tenant and payload.to set nested keys. 
 the API's field names: queue, kind, payload (base64 or a JSON object), text, json, priority,
 delay, run_at, timeout, max_attempts, backoff, expires_in, request_id, retain, require,
 needs, labels, concurrency_key, unique_key, unique_until, on_existing, at_latest,
-deadline, complete_output, traceparent, after, after_policy, on_success, on_dead, broadcast,
-and argv or cmd for a command. Files are validated completely before the first task is
-submitted, and tasks are then sent in groups. With --batch, up to 100,000 tasks are submitted
+deadline, complete_output, traceparent, after, after_policy, on_success, on_dead, follow_up,
+broadcast, and argv or cmd for a command. Files are validated completely before the first task
+is submitted, and tasks are then sent in groups. With --batch, up to 100,000 tasks are submitted
 atomically, and after_items can refer to other tasks by their position in the file, counting
 from 0.
 

@@ -53,6 +53,7 @@ func (f *filterFlags) rows(states []string) settings.Table {
 		{Flag: "until", Arg: "TIME", Value: app.TimeOrAgoValue{P: &f.filter.Until}, Doc: "only tasks submitted before this time; 1h or 2d means that long ago"},
 		{Flag: "text", Arg: "TEXT", Whole: true, Value: settings.Text(&f.filter.Text, checkNotBlank), Doc: "only tasks with this text in their payload, result, errors or keys, in any case", Example: "ada@example.org"},
 		{Flag: "unique", Arg: "KEY", Whole: true, Value: settings.Text(&f.filter.UniqueKey, checkNotBlank), Doc: "only tasks that were submitted with this unique key"},
+		{Flag: "request-id", Arg: "NAME", Whole: true, Value: settings.Text(&f.filter.RequestID, checkNotBlank), Doc: "only tasks that were created with this request id"},
 		{Flag: "filter", Arg: "TERMS", Whole: true, Value: settings.Text(&f.extraFilterExpr, checkNotBlank), Doc: "additional filter terms, for example 'id>=1000 label.tenant=7'"},
 	}
 	var groupDocs []string

@@ -17,6 +17,7 @@ import (
 func taskResultCommand(a *app.App) *cobra.Command {
 	var ids []uint64
 	var waitTimeout time.Duration
+	selector := new(taskSelector)
 	return a.Command(app.Spec{
 		Use: "result ID [flags]", Short: "Print a task's result, waiting for it if necessary",
 		Long: `Print a task's result, as taskraft submit --wait does: the value that its handler returned,
@@ -24,12 +25,17 @@ or the output of its command. If the task has not finished, wait for it. The exi
 if the task SUCCEEDED, 3 if it is DEAD, and 4 if it is CANCELLED. It is 1 if the task
 SUCCEEDED but a part of its command's output is missing, and 6 if the token may not read the result.`,
 		Example: "  taskraft task result 1042\n  taskraft task result 1042 --for 10s > report.json",
-		Rows:    slices.Concat(settings.Table{app.WaitRow(&waitTimeout), a.RawRow()}, a.DataRows()),
-		Args:    taskarg.SingleIDArg(&ids, "taskraft task result 1042"),
+		Rows:    slices.Concat(settings.Table{app.WaitRow(&waitTimeout), a.RawRow()}, selector.rows(), a.DataRows()),
+		Args:    selector.args(&ids, taskarg.SingleIDArg(&ids, "taskraft task result 1042")),
 		Run: func(ctx context.Context, _ []string) error {
 			ctx, cancel := app.WithWaitLimit(ctx, waitTimeout)
 			defer cancel()
-			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return taskwait.WaitOne(ctx, a, c, ids[0]) })
+			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+				if err := selector.resolve(ctx, a, c, ids); err != nil {
+					return err
+				}
+				return taskwait.WaitOne(ctx, a, c, ids[0])
+			})
 		},
 	})
 }

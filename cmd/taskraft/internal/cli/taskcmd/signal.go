@@ -63,7 +63,7 @@ func signalRows(signal *client.Signal, payload *string) settings.Table {
 			signal.Start = &t
 			return err
 		}), Doc: "signal-with-start: if no unfinished task has the key of --unique, submit this task and signal it", Example: `{"queue": "chat", "kind": "conversation"}`},
-	}, keyScopeRows(&signal.Scope)...)
+	}, keyScopeRows(&signal.Scope, "--unique")...)
 }
 
 // idAndNameArgs returns a parser for the arguments ID and NAME. With --unique, the only argument is

@@ -74,39 +74,20 @@ func listTasks(ctx context.Context, a *app.App, c *client.Client, f *filterFlags
 func taskGetCommand(a *app.App) *cobra.Command {
 	var stale bool
 	var ids []uint64
-	var key string
-	var scope client.KeyScope
-	rows := settings.Table{
-		{Flag: "stale", Value: settings.Switch(&stale), Doc: "allow a possibly stale read from any master"},
-		uniqueKeyRow(&key),
-	}
-	rows = append(rows, keyScopeRows(&scope)...)
+	selector := new(taskSelector)
+	rows := settings.Table{{Flag: "stale", Value: settings.Switch(&stale), Doc: "allow a possibly stale read from any master"}}
 	return a.Command(app.Spec{
 		Use: "get ID… [flags]", Short: "Show tasks with their attempts, payload and result",
-		Example: "  taskraft task get 1042\n  taskraft task get 1042 -o json | jq -r .state\n  taskraft task get --unique order-17",
-		Rows:    slices.Concat(rows, a.DataRows()),
-		Args: func(cmd *cobra.Command, args []string) []settings.Problem {
-			switch {
-			case !cmd.Flags().Changed("unique"):
-				return append(taskarg.IDArgs(&ids, "taskraft task get 1042")(cmd, args), checkKeyScope(cmd)...)
-			case len(args) > 0:
-				return []settings.Problem{{Where: "--unique", Problem: "cannot be combined with an ID", Do: "give one of them"}}
-			}
-			ids = []uint64{0}
-			return nil
-		},
+		Example: "  taskraft task get 1042\n  taskraft task get 1042 -o json | jq -r .state\n  taskraft task get --request-id order-17",
+		Rows:    slices.Concat(rows, selector.rows(), a.DataRows()),
+		Args:    selector.args(&ids, taskarg.IDArgs(&ids, "taskraft task get 1042")),
 		Run: func(ctx context.Context, _ []string) error {
-			opts := []client.ReadOption{client.WithKeyScope(scope)}
+			var opts []client.ReadOption
 			if stale {
 				opts = append(opts, client.WithStale())
 			}
 			get := func(ctx context.Context, c *client.Client, id uint64) (*taskraftv1.Task, error) {
-				ctx, cancel := a.CallContext(ctx)
-				defer cancel()
-				if id == 0 {
-					return c.Find(ctx, key, opts...)
-				}
-				return c.Get(ctx, id, opts...)
+				return selector.get(ctx, a, c, id, opts...)
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				if len(ids) == 1 && a.Printer().IsHumanReadable() {
@@ -140,11 +121,11 @@ func uniqueKeyRow(key *string) *settings.Row {
 	return &settings.Row{Flag: "unique", Arg: "KEY", Value: settings.Text(key, nil), Doc: "instead of an ID: the unfinished task that was submitted with this unique key", Example: "order-17"}
 }
 
-// keyScopeRows returns the settings that select among the tasks that have the key of --unique.
-func keyScopeRows(scope *client.KeyScope) settings.Table {
+// keyScopeRows returns the settings that select among the tasks that have the key of a flag.
+func keyScopeRows(scope *client.KeyScope, flag string) settings.Table {
 	return settings.Table{
-		{Flag: "queue", Arg: "QUEUE", Value: settings.Text(&scope.Queue, app.CheckQueue), Doc: "with --unique: the task's queue, if several queues use the key"},
-		{Flag: "kind", Arg: "KIND", Value: settings.Text(&scope.Kind, nil), Doc: "with --unique: the task's kind, if several kinds use the key"},
+		{Flag: "queue", Arg: "QUEUE", Value: settings.Text(&scope.Queue, app.CheckQueue), Doc: "with " + flag + ": the task's queue, if several queues use the key"},
+		{Flag: "kind", Arg: "KIND", Value: settings.Text(&scope.Kind, nil), Doc: "with " + flag + ": the task's kind, if several kinds use the key"},
 	}
 }
 
@@ -160,18 +141,22 @@ func checkKeyScope(cmd *cobra.Command) []settings.Problem {
 func taskWaitCommand(a *app.App) *cobra.Command {
 	var ids []uint64
 	var waitTimeout time.Duration
-	rows := settings.Table{app.WaitRow(&waitTimeout)}
+	selector := new(taskSelector)
+	rows := append(settings.Table{app.WaitRow(&waitTimeout)}, selector.rows()...)
 	return a.Command(app.Spec{
 		Use: "wait ID… [flags]", Short: "Wait for tasks to finish, and exit with their status",
 		Long: `Wait for all of the tasks to finish. The exit code is 0 if all SUCCEEDED, 3 if any is DEAD,
 and otherwise 4 if any is CANCELLED.`,
 		Example: "  taskraft task wait 1042 --for 10m && echo done",
 		Rows:    slices.Concat(rows, a.DataRows()),
-		Args:    taskarg.IDArgs(&ids, "taskraft task wait 1042"),
+		Args:    selector.args(&ids, taskarg.IDArgs(&ids, "taskraft task wait 1042")),
 		Run: func(ctx context.Context, _ []string) error {
 			ctx, cancel := app.WithWaitLimit(ctx, waitTimeout)
 			defer cancel()
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+				if err := selector.resolve(ctx, a, c, ids); err != nil {
+					return err
+				}
 				return printTasks(ctx, a, len(ids), func(report taskReport) error {
 					return taskwait.AwaitEach(ctx, a, c, ids, func(id uint64, t *taskraftv1.Task, err error) error {
 						if err != nil {

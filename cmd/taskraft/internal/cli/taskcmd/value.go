@@ -40,7 +40,7 @@ func taskValueCommand(a *app.App) *cobra.Command {
 also works after the task has finished. The exit code is 5 if there is no such value. --wait
 waits for the value, and not for a task with the unique key to be submitted.`,
 		Example: "  " + example + "\n  taskraft task value --unique order-17 status --follow",
-		Rows:    slices.Concat(rows, keyScopeRows(&q.Scope), a.DataRows()),
+		Rows:    slices.Concat(rows, keyScopeRows(&q.Scope, "--unique"), a.DataRows()),
 		Args:    idAndNameArgs(&q.Task, &q.Name, example),
 		Run: func(ctx context.Context, _ []string) error {
 			limit := waitTimeout

@@ -67,7 +67,7 @@ func SpecFields(spec *taskraftv1.TaskSpec) []string {
 	for _, end := range []struct {
 		when  string
 		specs []*taskraftv1.TaskSpec
-	}{{"succeeded", spec.GetOnSuccess()}, {"dead", spec.GetOnDead()}} {
+	}{{"succeeded", spec.GetOnSuccess()}, {"dead", spec.GetOnDead()}, {"finished", spec.GetFollowUp()}} {
 		for _, s := range end.specs {
 			fields = append(fields, "then", "when "+end.when+": "+describeFollowUp(s))
 		}

@@ -53,6 +53,10 @@ func ExplainWaiting(t *taskraftv1.Task) (text string, transient bool) {
 		return "the queue " + queue + " is at its concurrency limit", true
 	case t.GetHeldBy() == "rate":
 		return "the queue " + queue + " is at its rate limit", true
+	case t.GetHeldBy() == "kind_concurrency":
+		return "the kind " + t.GetSpec().GetKind() + " is at its concurrency limit", true
+	case t.GetHeldBy() == "kind_rate":
+		return "the kind " + t.GetSpec().GetKind() + " is at its rate limit", true
 	case t.GetHeldBy() == "key_concurrency":
 		return "the key " + key + " is at its concurrency limit", true
 	case t.GetHeldBy() == "key_rate":

@@ -225,6 +225,7 @@ func describeWorker(out io.Writer, w *taskraftv1.Worker) error {
 		"has", show.Clean(strings.Join(describeResources(w), ", ")),
 		"queues", workerQueues(w),
 		"kinds", ifInSession(w, joinOrAll(w.GetKinds())),
+		"limits", show.Clean(describeLimits(w)),
 		"programs", ifInSession(w, describePrograms(w)),
 		"app", w.GetApp(),
 		"schedules", strings.Join(app.SortedKeys(w.GetSchedules()), ", "),

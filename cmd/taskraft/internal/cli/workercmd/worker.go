@@ -9,6 +9,7 @@ import (
 	"math"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -41,6 +42,8 @@ type workerConfig struct {
 	push            pushConfig
 	post            postConfig
 	limits          command.Limits
+	announced       announcedLimits
+	retryStatuses   []string
 	sandbox         confineConfig
 
 	processesRow *settings.Row
@@ -56,7 +59,7 @@ func workerSetting(path string, r settings.Row) *settings.Row {
 }
 
 func (w *workerConfig) rows() settings.Table {
-	return slices.Concat(w.generalRows(), w.post.rows(), w.limitRows(), w.sandbox.rows(), w.lifecycleRows(), w.health.rows(), w.push.rows())
+	return slices.Concat(w.generalRows(), w.announced.rows(), w.post.rows(), w.limitRows(), w.sandbox.rows(), w.lifecycleRows(), w.health.rows(), w.push.rows())
 }
 
 func (w *workerConfig) generalRows() settings.Table {
@@ -86,6 +89,10 @@ func (w *workerConfig) generalRows() settings.Table {
 		workerSetting("pass_env", settings.Row{
 			Flag: "pass-env", Arg: "NAME", List: true, Value: settings.List(&w.passEnv, checkEnvPattern),
 			Doc: "environment variable to pass to commands, or PREFIX_* for several; may be repeated", Example: "DATABASE_URL",
+		}),
+		workerSetting("retry_on_exit", settings.Row{
+			Flag: "retry-on-exit", Arg: "STATUS", List: true, Value: settings.List(&w.retryStatuses, checkExitStatus),
+			Doc: "retry a command only if it exits with one of these statuses (default all but 126 and 127)", Example: "75",
 		}),
 	}
 }
@@ -131,6 +138,13 @@ func (w *workerConfig) lifecycleRows() settings.Table {
 			Flag: "journal", Arg: "FILE", Value: settings.Path(&w.journal), Doc: "append a JSON line to this file for every outcome that a master confirms; the file can be rotated at any time",
 		}),
 	}
+}
+
+func checkExitStatus(s string) error {
+	if status, err := strconv.ParseUint(s, 10, 8); err != nil || status == 0 {
+		return &settings.Invalid{Problem: "not the exit status of a failure", Want: "1 to 255"}
+	}
+	return nil
 }
 
 func checkProgram(s string) error {
@@ -203,7 +217,8 @@ leader connects to the worker.`,
 		Example: "  taskraft worker run --allow-command gzip,sha256sum --slots 16 \\\n    --queue mail=3 --queue default\n  taskraft worker run --queue mail --post http://127.0.0.1:3000/task \\\n    --sign-key sign.key",
 		Rows:    slices.Concat(rows, masters, settings.Table{a.Config.ClustersRow()}, a.Config.LogRows()), RunsTasks: true,
 		Check: func() []settings.Problem {
-			out := slices.Concat(w.push.check(w.exitWhenDone, a.Caller.UsesTLS()), w.sandbox.check(w.processesRow, w.limits.Processes > 0), w.post.check())
+			out := slices.Concat(w.push.check(w.exitWhenDone, a.Caller.UsesTLS()), w.sandbox.check(w.processesRow, w.limits.Processes > 0), w.post.check(),
+				w.announced.check(w.queues))
 			if len(w.allowedPrograms) > 0 || w.post.url != "" {
 				return out
 			}
@@ -238,6 +253,7 @@ func runWorker(ctx context.Context, a *app.App, w *workerConfig, mastersFromFlag
 	cfg.ID = w.id
 	cfg.Queues = w.queues
 	cfg.Slots = w.slots
+	w.announced.apply(&cfg)
 	cfg.Labels = w.labels
 	if err := w.sandbox.checkTokenFiles(&cfg); err != nil {
 		return err
@@ -297,6 +313,10 @@ func (w *workerConfig) setHandlers(cfg *worker.Config, programs command.Config) 
 	programs.Allow = w.allowedPrograms
 	programs.PassEnv = w.passEnv
 	programs.Limits = w.limits
+	for _, text := range w.retryStatuses {
+		status, _ := strconv.Atoi(text) // checkExitStatus has accepted it
+		programs.RetryOnExit = append(programs.RetryOnExit, status)
+	}
 	programs.GPUs = int(min(w.resources["gpu"], math.MaxInt32))
 	if err := w.sandbox.apply(&programs); err != nil {
 		return err
