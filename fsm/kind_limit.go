@@ -10,7 +10,7 @@ import (
 
 // A session can announce a concurrency limit and a rate limit for each of its kinds. They apply to
 // all sessions, for as long as the announcing session is open, so a deployment changes them without
-// a command (S62).
+// a command (S60).
 //
 // An announcement counts the kind's tasks in all queues of its session together. Announcements that
 // share a queue are merged into one kindLimiter, with all their queues and the strictest of each
@@ -77,8 +77,8 @@ func (m *Machine) addLimiters(announcements []limitAnnouncement) {
 			m.setLimiter(queue, l.Kind, l)
 			l.runningCount += m.countRunningOfKind(queue, l.Kind)
 			fullAt, _ := x.fullAtByScope.Get(scopeKey(queue, l.Kind))
-			// The starts under an earlier limit leave the bucket at worst empty.
-			if empty := m.emptyBucketFullAt(l.rate); l.Tokens != 0 && fullAt > empty {
+			// The starts under a rate that no session announces any more leave the bucket at worst empty.
+			if empty := base.AddTime(m.now, l.maxDebt); l.Tokens != 0 && fullAt > empty {
 				fullAt = empty
 				x.setBucket(queue, l.Kind, fullAt)
 			}

@@ -105,10 +105,13 @@ type kindLimiter struct {
 	KindLimit                         // the strictest of the announcements
 	announcements []limitAnnouncement // in no particular order
 	queues        []string            // sorted
-	rate          tokenRate
-	runningCount  int   // the kind's RUNNING and STOPPING tasks, without the targets of broadcasts
-	fullAt        int64 // the latest time in kindLimitTable.fullAtByScope for the limiter's queues
-	nextTokenAt   int64 // the limiter's key in kindLimitTable.emptyLimiters, or 0
+	// rate has the longest interval and the shortest burst window of the announcements, so it respects
+	// each of them. maxDebt is how far ahead fullAt can be while all their buckets are at worst empty.
+	rate         tokenRate
+	maxDebt      int64
+	runningCount int   // the kind's RUNNING and STOPPING tasks, without the targets of broadcasts
+	fullAt       int64 // the latest time in kindLimitTable.fullAtByScope for the limiter's queues
+	nextTokenAt  int64 // the limiter's key in kindLimitTable.emptyLimiters, or 0
 }
 
 // allowedStarts returns how many tasks the limiter allows to start. A nil limiter allows any number.
@@ -173,11 +176,22 @@ func groupIntoLimiters(announcements []limitAnnouncement) (limiters []*kindLimit
 		}
 		if len(l.announcements) > 0 {
 			slices.Sort(l.queues)
-			l.rate = newTokenRate(l.Rate())
+			l.mergeRates()
 			limiters = append(limiters, l)
 		}
 	}
 	return limiters
+}
+
+// mergeRates derives rate and maxDebt from the announcements.
+func (l *kindLimiter) mergeRates() {
+	l.rate = newTokenRate(l.Rate())
+	for _, a := range l.announcements {
+		if r := newTokenRate(a.Rate()); a.Tokens != 0 {
+			l.rate.burstWindow = min(l.rate.burstWindow, r.burstWindow)
+			l.maxDebt = max(l.maxDebt, base.AddTime(r.burstWindow, l.rate.timePerToken))
+		}
+	}
 }
 
 // kindLimitTable holds the limits that sessions announce for their kinds.

@@ -7,7 +7,7 @@ import (
 )
 
 // A task's callbacks for every ending (RareExtras.FollowUp) are submitted once, after the task has
-// finished in any state (S63). Unlike a completion, a purge or an expiry can finish millions of tasks
+// finished in any state (S61). Unlike a completion, a purge or an expiry can finish millions of tasks
 // faster than workers run their callbacks. Those callbacks would double the state, and every later
 // task of their queue would wait behind them.
 //

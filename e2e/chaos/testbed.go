@@ -181,7 +181,8 @@ func (tb *testbed) startWorker(id string) (*localcluster.Worker, error) {
 	if slices.Contains(sideWorkers, id) {
 		party = sideParty
 	}
-	return tb.cluster.WorkerIn(tb.net.Home(party), id, tb.cluster.Addrs(), "--queue", queueName, "--slots", "3")
+	return tb.cluster.WorkerIn(tb.net.Home(party), id, tb.cluster.Addrs(), "--queue", queueName, "--slots", "3",
+		"--max-running", "command=10", "--rate", "command=200/s", "--burst", "command=20")
 }
 
 // taskScriptFormat is the shell script of every task. It records its own start and end times, and

@@ -200,6 +200,9 @@ func (m *Machine) canStart(s *session, t *Task, running runningCounts) bool {
 	if !s.serves(t.Queue) || q.paused || m.isQueueHeld(q) || m.stoppedForOverfilling[q.name] != nil || m.waitsForCapacity(t) || m.avoidsSession(t, s) {
 		return false
 	}
+	if !m.hasSlotFor(s, t.Queue) || !m.kindAllowsStart(t) {
+		return false
+	}
 	return s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.canRun(t) && running.hasCapacity(m, q, t.Key) &&
 		m.allowRate(q, false) && m.allowKeyRate(q, t.Key, false) && ((t.ID == s.reservedTask && t.Crashes < crashesBeforeSolo) || !m.isLastStartReserved(s, q, running))
 }
@@ -214,6 +217,7 @@ func (m *Machine) startAttempt(s *session, t *Task) {
 	if t.Of == 0 {
 		m.allowRate(m.queues[t.Queue], true)
 		m.allowKeyRate(m.queues[t.Queue], t.Key, true)
+		m.takeKindToken(t)
 	}
 	m.lastFence++
 	t.clearAttempt()

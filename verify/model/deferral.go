@@ -186,7 +186,7 @@ func (m *Machine) isExemptFromDeferral(t *Task) bool {
 // chargeTask checks that a new task and its callbacks fit into their queues, and adds the task's
 // load to added. It returns the outcome that rejects the task, or "".
 func (m *Machine) chargeTask(added queueLoads, s *fsmpb.TaskSpec) string {
-	return cmp.Or(m.chargeLoad(added, s.GetQueue(), specLoad(s)), m.checkCallbackCapacity(s.GetOnSuccess()))
+	return cmp.Or(m.chargeLoad(added, s.GetQueue(), specLoad(s)), m.checkCallbackCapacity(s.GetOnSuccess(), s.GetFollowUp()))
 }
 
 func (m *Machine) checkCallbackCapacity(lists ...[]*fsmpb.TaskSpec) string {

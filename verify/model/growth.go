@@ -32,7 +32,7 @@ func (m *Machine) limitFollowUpGrowth(t *Task, followUps []*fsmpb.TaskSpec) {
 	gain := -bytesPerTask - len(t.Payload)
 	for i := 0; i < len(followUps); i++ {
 		gain += bytesPerTask + len(followUps[i].GetPayload())
-		followUps = slices.Concat(followUps, followUps[i].GetOnSuccess(), followUps[i].GetOnDead())
+		followUps = slices.Concat(followUps, followUps[i].GetOnSuccess(), followUps[i].GetOnDead(), followUps[i].GetFollowUp())
 	}
 	_, sourceGrows := m.backlogLimits[t.Queue]
 	for _, s := range followUps {

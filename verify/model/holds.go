@@ -50,10 +50,11 @@ func (m *Machine) isQueueHeld(q *queue) bool { return q.hold.Until > m.now }
 
 func (m *Machine) isKeyHeld(q *queue, key string) bool { return q.keyHolds[key] > m.now }
 
-// waitsLongerThanKeyRate reports whether a key is held beyond one interval of its rate limit.
-func (m *Machine) waitsLongerThanKeyRate(q *queue, key string) bool {
+// showsKeyHold reports whether the state machine knows a key as held. Below feature level 8, it does so
+// only while the hold exceeds one interval of the rate limit per key.
+func (m *Machine) showsKeyHold(q *queue, key string) bool {
 	left := q.keyHolds[key] - m.now
-	if rate := q.settings.GetRatePerKey(); rate != nil {
+	if rate := q.settings.GetRatePerKey(); rate != nil && m.level < 8 {
 		left -= tokenInterval(rate)
 	}
 	return left > 0
@@ -91,26 +92,38 @@ func (m *Machine) holdForSnooze(t *Task, f *fsmpb.Failure) {
 	}
 }
 
-// changeKeyRate runs just before a queue gets a rate limit per key, which may be nil. A different
-// limit ends the holds of all keys. Each token bucket is then full at the same time as before, but
+// changeKeyRate runs just before a queue gets a rate limit per key, which may be nil. Below feature level
+// 8, a different limit ends the holds of all keys. Each token bucket is then full at the same time as before, but
 // is at worst empty.
 func (m *Machine) changeKeyRate(q *queue, rate *fsmpb.RateLimit) {
 	old := q.settings.GetRatePerKey()
 	if refillTime(rate) == refillTime(old) && rate.GetBurst() == old.GetBurst() {
 		return
 	}
-	q.reportedKeyHold = Hold{}
 	fullAt := maps.Clone(q.keyHolds)
 	for key, at := range q.keyRateTimes {
 		fullAt[key] = max(fullAt[key], at+refillTime(old))
 	}
-	clear(q.keyHolds)
+	if m.level < 8 {
+		q.reportedKeyHold = Hold{}
+		clear(q.keyHolds)
+	}
 	clear(q.keyRateTimes)
 	if rate == nil {
 		return
 	}
 	for key, at := range fullAt {
 		q.keyRateTimes[key] = min(at-refillTime(rate), m.now)
+		if m.isKeyHeld(q, key) {
+			q.keyRateTimes[key] = max(q.keyRateTimes[key], q.keyHolds[key]-tokenInterval(rate))
+		}
+	}
+}
+
+// recordKeyHolds runs just before the upgrade to feature level 8, which keeps the holds that show.
+func (m *Machine) recordKeyHolds() {
+	for _, q := range m.queues {
+		maps.DeleteFunc(q.keyHolds, func(key string, _ int64) bool { return !m.showsKeyHold(q, key) })
 	}
 }
 

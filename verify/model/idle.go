@@ -93,7 +93,8 @@ func (m *Machine) deleteQueue(c *fsmpb.DeleteQueue) Result {
 	for _, t := range tasks {
 		if t.Terminal() {
 			records++
-		} else {
+		}
+		if !t.Terminal() || t.owesCallbacks() {
 			unfinished++
 		}
 	}

@@ -65,6 +65,7 @@ func (m *Machine) checkStart(s *session, t *Task) {
 		{"S9", "on a drained worker", m.workers[s.worker].Drained},
 		{"S9", "beyond max_running", q.settings.MaxRunning != nil && running >= int(q.settings.GetMaxRunning())},
 		{"S9", "beyond max_running_per_key", t.Key != "" && runningWithKey >= m.keyLimit(q, t.Key)},
+		{"S60", "beyond the slots that its worker gives its queue", !m.hasSlotFor(s, t.Queue)},
 		{"S14", "although a bulk cancellation has matched it", m.awaitsCancel(t.ID)},
 		{"S58", "to compensate, on a worker that cannot", t.onlyCompensates() && !s.caps.compensates},
 		{"S15", "before its dependencies have finished", len(t.pendingParents) > 0},
@@ -74,6 +75,7 @@ func (m *Machine) checkStart(s *session, t *Task) {
 			violatef(p.id, "task %d starts %s", t.ID, p.what)
 		}
 	}
+	m.checkAnnouncedLimits(t)
 	m.checkOrder(t)
 	m.checkChild(t)
 	m.checkVersion(t)

@@ -37,6 +37,9 @@ func (m *Machine) finalize(c *fsmpb.Finalize) Result {
 	if m.level < 6 && c.GetLevel() >= 6 && len(m.tasks) > 0 {
 		m.upgradedAt = m.now
 	}
+	if m.level < 8 && c.GetLevel() >= 8 {
+		m.recordKeyHolds()
+	}
 	m.level = c.GetLevel()
 	return Result{Outcome: "ACCEPTED"}
 }

@@ -48,6 +48,10 @@ type Machine struct {
 	requests map[scopedKey]*requestRecord
 	clients  map[string]*clientCalls
 
+	limitingSessions []*session          // the sessions that announce limits for kinds
+	kindBuckets      map[queueKind]int64 // when the bucket is full again, after the last start in that queue
+	hasEndCallbacks  bool                // some task has had callbacks for every ending
+
 	schedules       map[string]*Schedule
 	tokens          map[string]*Token // by name
 	retiredSecrets  map[string]int64  // when each token secret was retired, by secret id
@@ -141,6 +145,7 @@ func New() *Machine {
 		touched:     make(map[uint64]bool),
 		recordNeeds: make(map[uint64]recordNeed), batchNeeds: make(map[uint64]recordNeed),
 
+		kindBuckets:       make(map[queueKind]int64),
 		schedules:         make(map[string]*Schedule),
 		batches:           make(map[uint64]*Batch),
 		tokens:            make(map[string]*Token),
@@ -256,14 +261,15 @@ func (m *Machine) Apply(index, term uint64, entry []byte) (done *Applied, err er
 	return done, nil
 }
 
-// propagate applies the consequences of finished tasks to their children, parents, dependents and
-// schedules.
+// propagate applies the consequences of finished tasks to their children, parents, dependents,
+// schedules and callbacks.
 func (m *Machine) propagate() {
 	for again := true; again; again = len(m.pendingActions) > 0 || (m.fanOutChangesLeft > 0 && m.nextChildToAdmitOrHold() != nil) {
 		m.runPendingActions()
 		m.rebalanceFanOuts()
 		m.notifyDependents()
 		m.notifySchedules()
+		m.submitOwedCallbacks()
 	}
 }
 

@@ -99,6 +99,7 @@ func (m *Machine) debounce(s *fsmpb.TaskSpec) (outcome string, id uint64) {
 	outcome, id = "ACCEPTED", m.lastTask+1
 	if inPlace {
 		outcome, id = "REPLACED", holder.ID
+		m.cancelOverwrittenVersion(holder)
 		m.replace(holder, s)
 	} else if holder != nil {
 		older = append(older, holder)

@@ -64,7 +64,7 @@ func (m *Machine) nextTaskPerQueue(s *session, match func(*Task) bool, canStart 
 // couldRun reports whether the session could run a ready task if no limit and no other task
 // prevented it.
 func (m *Machine) couldRun(s *session, t *Task) bool {
-	return s.serves(t.Queue) && !m.queues[t.Queue].paused && !m.isQueueHeld(m.queues[t.Queue]) && s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.canRun(t) && !m.avoidsSession(t, s)
+	return s.serves(t.Queue) && m.hasSlotFor(s, t.Queue) && !m.queues[t.Queue].paused && !m.isQueueHeld(m.queues[t.Queue]) && s.hasLabels(t.Require) && m.usableResources(s).covers(t.needs) && s.caps.canRun(t) && !m.avoidsSession(t, s)
 }
 
 // keyAllowsStart reports whether the limits of its concurrency key allow a task to start.
@@ -89,12 +89,12 @@ func (m *Machine) currentReservation(s *session) (t *Task, keyAllows bool) {
 			slices.Equal(o.avoidedSessions, t.avoidedSessions) && (len(t.avoidedSessions) == 0 || (o.Kind == t.Kind && o.Program == t.Program))
 	}
 	if first := m.nextTaskWith(s, alike, func(o *Task, running runningCounts) bool {
-		return s.caps.canRun(o) && m.keyAllowsStart(o, running) && !m.isThrottled(o)
+		return s.caps.canRun(o) && m.keyAllowsStart(o, running) && m.kindAllowsStart(o) && !m.isThrottled(o)
 	}); first != nil {
 		return first, true
 	}
 	keyRunsHere := slices.ContainsFunc(m.heldTasks(s), func(o *Task) bool { return o.Queue == t.Queue && o.Key == t.Key })
-	if t.Key != "" && !m.waitsLongerThanKeyRate(m.queues[t.Queue], t.Key) && (keyRunsHere || !m.allowKeyRate(m.queues[t.Queue], t.Key, false)) {
+	if t.Key != "" && !m.showsKeyHold(m.queues[t.Queue], t.Key) && (keyRunsHere || !m.allowKeyRate(m.queues[t.Queue], t.Key, false)) {
 		return t, false
 	}
 	return nil, false
@@ -119,7 +119,7 @@ func (m *Machine) chooseReservation(s *session, small []*Task) (best *Task) {
 		if m.stoppedForOverfilling[q.name] != nil || m.waitsForCapacity(t) {
 			return false
 		}
-		return m.couldRun(s, t) && running.hasCapacity(m, q, "") && m.keyAllowsStart(t, running) && next <= m.now+maxOvertakeTime
+		return m.couldRun(s, t) && running.hasCapacity(m, q, "") && m.keyAllowsStart(t, running) && m.kindAllowsStart(t) && next <= m.now+maxOvertakeTime
 	}
 	for _, t := range m.nextTaskPerQueue(s, func(t *Task) bool { return !free.covers(t.needs) }, canStartSoon) {
 		settings := m.queues[t.Queue].settings

@@ -35,7 +35,7 @@ func (m *Machine) recordKind(t *Task) int {
 	}
 	switch needLevel := max(m.recordNeeds[t.ID], m.batchNeeds[t.Batch]); {
 	case m.level < 3 || !t.Terminal():
-	case needLevel == neededNow, m.blocksKey(t), t.isUnresolved():
+	case needLevel == neededNow, m.blocksKey(t), t.isUnresolved(), t.owesCallbacks():
 		return inUseRecord
 	case t.State == Dead:
 		return deadRecord

@@ -458,7 +458,7 @@ func (m *Machine) cancelReplaced(s *Schedule) {
 // level 4.
 func (m *Machine) lacksPermission(s *Schedule) bool {
 	task := s.spec.GetTask()
-	for _, spec := range slices.Concat(task.GetOnSuccess(), task.GetOnDead(), []*fsmpb.TaskSpec{task}) {
+	for _, spec := range slices.Concat(task.GetOnSuccess(), task.GetOnDead(), task.GetFollowUp(), []*fsmpb.TaskSpec{task}) {
 		if m.level >= 4 && !m.tokenByNumber(s.Maker).hasRole(submitRole(spec.GetKind()), cmp.Or(spec.GetQueue(), "default")) {
 			return true
 		}

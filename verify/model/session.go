@@ -16,7 +16,9 @@ type session struct {
 	labels       map[string]string
 	slots        int
 	caps         capabilities
-	supervises   bool // the worker reports handlers that hang
+	limits       []*fsmpb.KindLimit
+	rateTimes    map[string]int64 // by kind; only for checkAnnouncedLimits
+	supervises   bool             // the worker reports handlers that hang
 	app          string
 	declared     map[string]string // the revision of each schedule in the worker's code
 	stuck        []uint64          // the invalid fencing tokens whose handlers do not return
@@ -88,6 +90,7 @@ func (m *Machine) openSession(c *fsmpb.OpenSession) Result {
 	s.pull = c.GetPull()
 	before := *s
 	s.supervises = c.GetSupervises()
+	s.limits = c.GetLimits()
 	s.app, s.declared = c.GetApp(), c.GetSchedules()
 	s.caps = capabilities{kinds: c.GetKinds(), programs: c.GetPrograms(), steps: c.GetSteps(), blobs: c.GetBlobs(), compensates: c.GetCompensates()}
 	m.setStuck(s, c.GetStuck())
@@ -107,10 +110,14 @@ func (m *Machine) configureSession(s *session, queues []*fsmpb.QueueWeight, labe
 	s.slots = int(slots)
 	for _, q := range queues {
 		if !s.serves(q.GetQueue()) { // ignore duplicates of a queue
-			s.queues = append(s.queues, &fsmpb.QueueWeight{Queue: q.GetQueue(), Weight: max(q.GetWeight(), 1)})
+			s.queues = append(s.queues, &fsmpb.QueueWeight{Queue: q.GetQueue(), Weight: max(q.GetWeight(), 1), Slots: q.GetSlots()})
 		}
 	}
 	s.shares.setQueues(oldQueues, s.queues)
+	if len(s.limits)+len(m.limitingSessions) > 0 {
+		s.rateTimes = make(map[string]int64)
+		m.noteLimits()
+	}
 	for _, q := range s.queues {
 		m.markQueueUsed(q.GetQueue())
 	}
@@ -152,7 +159,7 @@ func (m *Machine) reclaimFence(s *session, fence uint64) bool {
 		if t.isHeld() {
 			return t.Session == s.id && t.State == Running
 		}
-		if !t.Redeemable || !m.caller.hasRole("work", t.Queue) || (t.Of == 0 && !m.countRunning().hasCapacity(m, m.queues[t.Queue], t.Key)) || !m.freeResources(s).covers(t.needs) || m.anyGPUInUse(s, t.GPUs) {
+		if !t.Redeemable || !m.caller.hasRole("work", t.Queue) || (t.Of == 0 && !(m.countRunning().hasCapacity(m, m.queues[t.Queue], t.Key) && m.kindHasCapacity(t))) || !m.freeResources(s).covers(t.needs) || m.anyGPUInUse(s, t.GPUs) {
 			return false
 		}
 		m.touch(t)
@@ -302,6 +309,9 @@ func (m *Machine) closeSession(id uint64, cause string) Result {
 		}
 	}
 	delete(m.sessions, id)
+	if len(s.limits) > 0 {
+		m.noteLimits()
+	}
 	m.updateDormancy()
 	if w := m.workers[s.worker]; w != nil {
 		w.Seen = m.now

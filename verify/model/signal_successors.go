@@ -36,6 +36,16 @@ func (m *Machine) nextWithKey(t *Task) *Task {
 	case holder != nil:
 		return holder
 	}
+	spec := t.copySpec()
+	spec.UniqueKey, spec.UniqueUntilResolved = t.Unique, t.UntilResolved
+	next := m.addTask(spec)
+	next.Maker, next.needs = t.Maker, t.needs
+	m.activate(next)
+	return next
+}
+
+// copySpec returns the spec of a task like t, without its keys, resources, start time and relations.
+func (t *Task) copySpec() *fsmpb.TaskSpec {
 	unlessFollowing := func(value int64, follows bool) *int64 {
 		if follows {
 			return nil
@@ -43,10 +53,10 @@ func (m *Machine) nextWithKey(t *Task) *Task {
 		return &value
 	}
 	spec := &fsmpb.TaskSpec{
-		Queue: cmp.Or(t.KeyQueue, t.Queue), Kind: t.Kind, Program: t.Program, UniqueKey: t.Unique, UniqueUntilResolved: t.UntilResolved,
+		Queue: cmp.Or(t.KeyQueue, t.Queue), Kind: t.Kind, Program: t.Program,
 		Payload: []byte(t.Payload), PayloadBlob: t.PayloadBlob, ContentType: t.ContentType, Attachments: t.Attachments,
 		Priority: new(t.Priority), Deadline: t.timeLimit, ConcurrencyKey: t.Key, Labels: t.labels, Require: t.Require,
-		OnSuccess: t.onSuccess, OnDead: t.onDead,
+		OnSuccess: t.onSuccess, OnDead: t.onDead, FollowUp: t.followUp,
 		Timeout:     unlessFollowing(t.Timeout, t.HasDefaultTimeout),
 		BackoffBase: unlessFollowing(t.BackoffBase, t.FollowsBackoffBase),
 		BackoffMax:  unlessFollowing(t.BackoffMax, t.FollowsBackoffMax),
@@ -55,10 +65,7 @@ func (m *Machine) nextWithKey(t *Task) *Task {
 	if !t.FollowsAttempts {
 		spec.MaxAttempts = new(t.MaxAttempts)
 	}
-	next := m.addTask(spec)
-	next.Maker, next.needs = t.Maker, t.needs
-	m.activate(next)
-	return next
+	return spec
 }
 
 // inheritSignal adds another task's signal to t, and reports whether t has it afterwards.

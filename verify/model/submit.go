@@ -238,9 +238,11 @@ func (m *Machine) submit(c *fsmpb.Submit) Result {
 			s = m.successorSpec(s, t)
 		case t != nil:
 			r.Outcomes[i], r.IDs[i] = "EXISTING", t.ID
+			m.noteAlias(s, r.IDs[i], pickOption(c.Maker, nil, m.caller.number()))
 			continue
 		case firstByKey[m.specKey(s)] != 0:
 			r.Outcomes[i], r.IDs[i] = "EXISTING", firstByKey[m.specKey(s)]
+			m.noteAlias(s, r.IDs[i], pickOption(c.Maker, nil, m.caller.number()))
 			continue
 		}
 		r.Outcomes[i], r.IDs[i] = "ACCEPTED", m.lastTask+1
@@ -304,7 +306,8 @@ func (m *Machine) addTaskWithID(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 // buildTask returns the record of a task that was submitted at the given time. It does not add the
 // task.
 func (m *Machine) buildTask(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
-	requireModelledFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69)
+	requireModelledFields(s.ProtoReflect(), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 25, 26, 27, 28, 29, 40, 55, 56, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70)
+	m.hasEndCallbacks = m.hasEndCallbacks || len(s.GetFollowUp()) > 0
 	q := m.ensureQueue(s.GetQueue())
 	t := &Task{
 		ID: id, Generation: 1, State: Ready, Queue: s.GetQueue(), Kind: s.GetKind(), Payload: string(s.GetPayload()), Program: s.GetProgram(), labels: s.GetLabels(),
@@ -316,7 +319,7 @@ func (m *Machine) buildTask(id uint64, s *fsmpb.TaskSpec, at int64) *Task {
 		BackoffMax:  pickOption(s.BackoffMax, q.settings.BackoffMax, 10*minute),
 		Retain:      pickOption(s.Retain, q.settings.Retain, 24*hour), usesQueueRetention: s.Retain == nil && m.level >= 3,
 		Require: s.GetRequire(), needs: toResources(s.GetNeeds()), Key: s.GetConcurrencyKey(), RequestID: s.GetRequestId(),
-		Unique: s.GetUniqueKey(), UntilStart: s.GetUniqueUntilStart(), onSuccess: s.GetOnSuccess(), onDead: s.GetOnDead(),
+		Unique: s.GetUniqueKey(), UntilStart: s.GetUniqueUntilStart(), onSuccess: s.GetOnSuccess(), onDead: s.GetOnDead(), followUp: s.GetFollowUp(),
 		UntilResolved: s.GetUniqueUntilResolved() && s.GetUniqueKey() != "" && !s.GetUniqueUntilStart() && s.GetBroadcast() == nil,
 		Submitted:     at, Eligible: max(at, s.GetRunAt(), at+s.GetDelay()),
 	}

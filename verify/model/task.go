@@ -106,6 +106,7 @@ type Task struct {
 	Steps string
 
 	onSuccess, onDead []*fsmpb.TaskSpec
+	followUp          []*fsmpb.TaskSpec // the callbacks for every ending that have not been submitted
 	labels            []*fsmpb.Label
 	needs             resources
 	broadcast         *broadcast      // nil unless the task is a broadcast

@@ -245,6 +245,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 		case m.batches[t.Batch] != nil && m.batches[t.Batch].Finished == 0 && !m.blocksKey(t):
 			outcome = "BATCH_UNFINISHED"
 		default:
+			m.submitCallbacks(t, len(t.followUp))
 			m.discard(t)
 			if key, q := m.requestOfTask(t.RequestID, id); q != nil && m.level < 8 {
 				delete(m.requests, key)
@@ -271,7 +272,7 @@ func (m *Machine) tick(c *fsmpb.Tick) Result {
 		// If records were removed, the records that they needed may now be removable too.
 		freed := m.level >= 4 && len(m.tasks)+len(m.batches) != records
 		released := !m.budgetExhausted && m.expireBatchResults()
-		again = freed || released || len(m.finishedParents) > 0 || m.nextDue(c.GetSpareBefore()) != nil ||
+		again = freed || released || len(m.finishedParents) > 0 || m.nextOwingTask() != nil || m.nextDue(c.GetSpareBefore()) != nil ||
 			len(m.admissibleDeferred()) > 0 || (m.reconcilesLeft > 0 && len(m.pendingReconciles) > 0) || (m.fanOutChangesLeft > 0 && m.nextChildToAdmitOrHold() != nil)
 	}
 	m.releaseHeldQueues()

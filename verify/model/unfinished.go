@@ -75,6 +75,7 @@ func (m *Machine) continueUnfinished() {
 		m.advanceBulkOps(func(op *bulkOperation) bool { return op.batch == b })
 	}
 	m.notifyDependents()
+	m.submitOwedCallbacks()
 	m.advanceBulkOps(func(op *bulkOperation) bool { return op.kind == bulkRetryDead })
 	m.continueDependents()
 	if !m.batchesHaveWork() {
@@ -313,6 +314,9 @@ func (m *Machine) describePendingWork() (names []string) {
 	}
 	if len(m.pendingReconciles) > 0 || m.nextChildToAdmitOrHold() != nil {
 		names = append(names, "a cascade")
+	}
+	if m.nextOwingTask() != nil {
+		names = append(names, "callbacks")
 	}
 	if len(m.retriedParents) > 0 {
 		names = append(names, "retried dependents")

@@ -105,6 +105,7 @@ func (env *simEnv) compareEntry(done *fsm.Applied, want *model.Applied) {
 			env.coverTask(e)
 			env.coverRelease(e, want.Commands[e.Command])
 			env.coverStart(e)
+			env.coverEndCallback(e)
 			env.coverSteps(e)
 			env.coverOrder(e)
 			env.coverBlobs(e, want.Commands[e.Command])
@@ -123,6 +124,7 @@ func (env *simEnv) compareEntry(done *fsm.Applied, want *model.Applied) {
 	env.compareDeclarations()
 	env.coverApps(want)
 	env.compareHolds(want.Commands)
+	env.checkKindLimits()
 	env.compareReservations()
 	env.compareTokens()
 	env.compareIssuers()
@@ -149,6 +151,9 @@ func (env *simEnv) compareTask(id uint64) {
 	}
 	if diff := model.DiffTask(toModelTask(have), want); diff != "" {
 		failf("entry %d: task %d: %s", env.index, id, diff)
+	}
+	if have.Extras != nil && len(have.Extras.FollowUp) != want.OwedCallbacks() {
+		failf("entry %d: task %d has %d callbacks left, the model says %d (S61)", env.index, id, len(have.Extras.FollowUp), want.OwedCallbacks())
 	}
 }
 

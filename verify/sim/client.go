@@ -207,6 +207,7 @@ func (c *client) randomSpec() *fsmpb.TaskSpec {
 	if env.cfg.batches && env.chance(0.1) {
 		s.OnSuccess, s.OnDead = []*fsmpb.TaskSpec{c.followUp()}, []*fsmpb.TaskSpec{c.followUp()}
 	}
+	c.maybeAddEndCallbacks(s)
 	if env.chance(0.2) {
 		s.RequestId = c.randomRequestID()
 		s.ContentDigest = uint64(env.rng.IntN(2))

@@ -141,6 +141,7 @@ func newSimEnv(seed uint64, trace io.Writer) *simEnv {
 		env.cfg.enableWorkflowMix(rng)
 	}
 	env.cfg.holds, env.cfg.apps = seedHasHolds(seed), seedHasApps(seed)
+	env.cfg.kindLimits = seedHasKindLimits(seed) && seed%crowdEvery != 0
 	env.cfg.users = seed%userSeedInterval == 3
 	if seed%blobSeedInterval == 2 && env.cfg.largeWorkKind == 0 && seed%crowdEvery != 0 { // with large batches or thousands of workers, the model would be too slow
 		env.cfg.blobs, env.cfg.oldLevel = true, false

@@ -159,10 +159,11 @@ func (env *simEnv) checkWakeUp(at int64, what string) {
 
 // coverHolds records how an entry has changed the pause and the holds of a queue.
 func (env *simEnv) coverHolds(q *fsm.Queue, before, after model.QueueStops, commands []*fsmpb.Command) {
-	resumed := false
+	resumed, hasNewRate := false, false
 	for _, c := range commands {
 		set := c.GetSetQueue()
 		resumed = resumed || (set.GetQueue() == q.Name && set.Paused != nil && !set.GetPaused())
+		hasNewRate = hasNewRate || (set.GetQueue() == q.Name && set.GetSettings().GetRatePerKey() != nil)
 	}
 	cutShort, lengthened := false, false
 	for key, until := range before.KeyHolds {
@@ -175,7 +176,7 @@ func (env *simEnv) coverHolds(q *fsm.Queue, before, after model.QueueStops, comm
 	env.coverIf("hold ended by a resume", resumed && before.Hold.Until > env.model.Now())
 	env.coverIf("key hold lengthened", lengthened)
 	env.coverIf("key hold ended by a resume", resumed && cutShort)
-	env.coverIf("key hold ended by a new rate", !resumed && cutShort)
+	env.coverIf("key hold outlasts a new rate", hasNewRate && len(before.KeyHolds) > 0 && keyHeld)
 	env.coverIf("key held with a rate limit", keyHeld && q.Settings.RatePerKey != nil)
 	env.coverIf("key held without a rate limit", keyHeld && q.Settings.RatePerKey == nil)
 	env.coverIf("key held in an ordered queue", keyHeld && q.Settings.GetOrdered() != 0)

@@ -55,6 +55,7 @@ type swarm struct {
 	users            bool    // users sign in with single sign-on
 	blobs            bool    // some payloads and results are uploaded as blobs
 	holds            bool    // snoozes hold queues and keys, and pauses have ends
+	kindLimits       bool    // sessions announce limits, and tasks have callbacks for every ending
 	apps             bool    // workers declare schedules, which may have a start and an end
 	steps            bool    // handlers record steps, and wait
 	shares           bool    // concurrency keys take turns

@@ -155,6 +155,7 @@ func (w *worker) attach() {
 	}
 	w.addCapabilities(open)
 	w.addDeclarations(open)
+	w.addLimits(open)
 	open.Supervises = w.supervises()
 	open.Compensates = w.env.hasFeature(feature.Compensations) && (w.env.faultsOver || w.env.chance(0.8))
 	open.Blobs = w.env.hasBlobs() && (w.env.faultsOver || w.env.chance(0.8))

@@ -12,6 +12,7 @@ import (
 	"github.com/taskraft/taskraft/cluster"
 	"github.com/taskraft/taskraft/cluster/leader"
 	"github.com/taskraft/taskraft/fsm"
+	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 	"github.com/taskraft/taskraft/verify/checker"
 )
@@ -134,6 +135,11 @@ func (c *submitter) randomSpec() *fsmpb.TaskSpec {
 	}
 	if c.rng.IntN(4) == 0 {
 		s.Timeout = new(int64(time.Second) + c.rng.Int64N(int64(5*time.Second)))
+	}
+	if c.swarm.kindLimits && c.rng.IntN(5) == 0 {
+		if _, ok := c.stateTime(feature.EndCallbacks); ok {
+			s.FollowUp = []*fsmpb.TaskSpec{{Queue: "a", Kind: "k"}}
+		}
 	}
 	if c.swarm.holds && c.rng.IntN(2) == 0 {
 		s.ConcurrencyKey = fmt.Sprint("k", c.rng.IntN(4))

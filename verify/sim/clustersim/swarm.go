@@ -43,6 +43,7 @@ type swarm struct {
 	blobs      bool
 	holds      bool // handlers hold queues and keys, and an operator pauses queues
 	apps       bool // the workers declare schedules
+	kindLimits bool // the workers announce limits, and tasks have callbacks for every ending
 	programs   int  // the number of clients that use the SDK
 	sdkWorkers int  // how many of the workers use the SDK
 }
@@ -110,6 +111,7 @@ func randomSwarm(r *rand.Rand) swarm {
 	s.blobs = r.IntN(3) == 0
 	s.holds = r.IntN(3) == 0
 	s.apps = r.IntN(3) == 0
+	s.kindLimits = r.IntN(3) == 0
 	return s
 }
 

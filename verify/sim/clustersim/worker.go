@@ -117,6 +117,11 @@ func (p *workerProcess) waitWhileFrozen(ctx context.Context) {
 func (p *workerProcess) hello() leader.Hello {
 	h := leader.Hello{Worker: p.name, Boot: p.boot, Queues: p.queues, Slots: p.slots, TTL: sessionTTL, App: p.app, Schedules: p.revisions}
 	h.Supervises = p.slots%2 == 0 // a job that ignores its abort then succeeds late
+	if p.swarm.kindLimits && p.boots%3 != 0 {
+		h.Limits = []fsm.KindLimit{{Kind: "k", MaxRunning: uint32(2 + p.slots), Tokens: 50, Period: int64(time.Second), Burst: 5}}
+		h.Queues = slices.Clone(h.Queues)
+		h.Queues[0].Slots = uint32(max(p.slots/2, 1))
+	}
 	for _, j := range p.jobs {
 		h.Held = append(h.Held, j.fence)
 	}
