@@ -121,7 +121,7 @@ func (s *Server) toStatus(err error) error {
 		return statusError(codes.FailedPrecondition, reason.MemberUnreachable, err.Error(), nil)
 	case errors.Is(err, fault.ErrCannotAdd):
 		return statusError(codes.FailedPrecondition, reason.MemberRefused, err.Error(), nil)
-	case errors.Is(err, fault.ErrCannotRaiseLevel):
+	case errors.Is(err, fault.ErrCannotRaiseLevel), errors.Is(err, leader.ErrLimitsNeedUpgrade):
 		return statusError(codes.FailedPrecondition, reason.LevelRefused, err.Error(), nil)
 	case errors.Is(err, fault.ErrCannotChangeLock):
 		return statusError(codes.FailedPrecondition, reason.LockRefused, err.Error(), nil)

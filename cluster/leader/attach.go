@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/taskraft/taskraft/cluster/fault"
 	"github.com/taskraft/taskraft/fsm"
 	"github.com/taskraft/taskraft/fsm/feature"
 	"github.com/taskraft/taskraft/fsm/fsmpb"
@@ -102,7 +101,7 @@ func (l *leadership) checkLimits(h *Hello) error {
 	if (len(h.Limits) == 0 && !limitsSlots) || l.featureLevel() >= feature.KindLimits {
 		return nil
 	}
-	return &fault.LevelError{What: "a worker's limit for a kind or a queue", Level: feature.KindLimits}
+	return ErrLimitsNeedUpgrade
 }
 
 // featureLevel returns the state's feature level. The level never decreases, so a command that is

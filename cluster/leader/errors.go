@@ -31,6 +31,8 @@ var (
 	ErrSlowConsumer = errors.New("the worker does not read its stream")
 	// ErrWatchFull means that a Watch already has MaxWatched tasks.
 	ErrWatchFull = errors.New("too many tasks are watched")
+	// ErrLimitsNeedUpgrade means that a worker announces limits, which the feature level cannot record.
+	ErrLimitsNeedUpgrade = errors.New("a worker's limit for a kind or a queue needs feature level 8: see taskraft cluster finalize")
 	// ErrStopped means that this node has stopped.
 	ErrStopped = errors.New("the node has stopped")
 )
