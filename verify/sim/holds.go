@@ -139,15 +139,21 @@ func (env *simEnv) compareHeldTasks(q *fsm.Queue, want model.QueueStops) {
 		case env.table.WaitsBehind(t) != 0: // the end of a hold would not let the task start
 		case reason == fsm.HeldByHandler:
 			env.cover["task held with its queue"]++
-			if rate := q.Settings.GetRate(); rate.GetTokens() != 0 { // the task may also have to wait for the next token
-				queueUntil = max(queueUntil, env.model.Now()+rate.GetPeriod()/int64(rate.GetTokens())+1)
-			}
-			env.checkWakeUp(queueUntil, "the hold of queue "+q.Name)
+			env.checkWakeUp(env.laterOfNextToken(queueUntil, q.Settings.GetRate()), "the hold of queue "+q.Name)
 		case reason == fsm.HeldByKeyHandler:
 			env.cover["task held with its key"]++
-			env.checkWakeUp(until, "the hold of key "+t.ConcurrencyKey())
+			env.checkWakeUp(env.laterOfNextToken(until, q.Settings.GetRatePerKey()), "the hold of key "+t.ConcurrencyKey())
 		}
 	}
+}
+
+// laterOfNextToken returns when a held task may start at the latest. It may also have to wait for the
+// next token of a rate limit.
+func (env *simEnv) laterOfNextToken(until int64, rate *fsmpb.RateLimit) int64 {
+	if rate.GetTokens() == 0 {
+		return until
+	}
+	return max(until, env.model.Now()+rate.GetPeriod()/int64(rate.GetTokens())+1)
 }
 
 // checkWakeUp checks that a tick is due by the time at, unless that is 0.
