@@ -59,6 +59,7 @@ const OPTIONS: Record<keyof Options, Expectation> = {
   afterPolicy: none,
   onSuccess: kinds,
   onDead: kinds,
+  followUp: kinds,
   onExisting: none,
   atLatest: span(0.001, CENTURY),
   needs: fields,
