@@ -32,6 +32,7 @@ export { type OpenTelemetryApi, traceWith } from "./client/tracing.js";
 export * from "./core/errors.js";
 export type * from "./core/records.js";
 export type { RetryDelay } from "./core/retry-delay.js";
+export type { ErrorMatcher, RetryRules } from "./core/retry-rules.js";
 export type { StandardSchema } from "./core/schema.js";
 export type { Json, Sent } from "./core/values.js";
 export type { Attempt } from "./handler/attempt.js";

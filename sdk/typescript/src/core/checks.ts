@@ -96,6 +96,9 @@ const OPTION_ALIASES: Record<string, string> = {
   url: "masters",
 };
 
+/** The options that only a task's definition takes, because they apply to all tasks of its kind. */
+const DEFINITION_OPTIONS = new Set(["retryOn", "noRetryOn"]);
+
 /** Throws a TypeError if an option is unknown or has the wrong type. `where` names the call in the message. */
 export function requireOptions(where: string, options: unknown, shape: Record<string, Rule>): void {
   const found = findProblems(options, shape);
@@ -186,6 +189,9 @@ export function meantBy(name: string, known: string[]): string | undefined {
 }
 
 function hint(name: string, known: string[]): string {
+  if (DEFINITION_OPTIONS.has(name)) {
+    return `it belongs to the definition, as in task(kind, { ${name}: … }, handler)`;
+  }
   const meant = meantBy(name, known);
   if (meant) {
     return `did you mean "${meant}"?`;

@@ -64,10 +64,10 @@ function searchIntention(error: unknown, alternatives: Map<Error, unknown[]>): E
 }
 
 /**
- * Reports whether an error comes from `Promise.any`. Only the engine's message distinguishes it from other
+ * @internal Reports whether an error comes from `Promise.any`. Only the engine's message distinguishes it from other
  * AggregateErrors. In Bun, that message is empty.
  */
-function isFromPromiseAny(error: Error): error is AggregateError {
+export function isFromPromiseAny(error: Error): error is AggregateError {
   return error instanceof AggregateError && (error.message === "All promises were rejected" || (error.message === "" && "Bun" in globalThis));
 }
 

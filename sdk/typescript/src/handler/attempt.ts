@@ -3,6 +3,7 @@
 import { hintAtMethods } from "../core/bullmq.js";
 import { Stopped, type StopReason } from "../core/errors.js";
 import { now } from "../core/pause.js";
+import { applyRetryRules, type RetryRules } from "../core/retry-rules.js";
 import type { Json, Sent } from "../core/values.js";
 import type { Content, Keys } from "../sealed/keys.js";
 import { type Call, type Duration, seconds, type TypedDefinition } from "../tasks/call.js";
@@ -118,6 +119,8 @@ export class Attempt {
   failedSteps: FailedSteps | undefined;
   /** @internal Those of its task's definition. */
   keys: Keys | undefined;
+  /** @internal The rules of its task's definition. Set when the handler starts. */
+  retryRules: RetryRules | undefined;
   /** @internal Set if the payload was encrypted. */
   sealer: Sealer | undefined;
   /** @internal The fields of the report that suspends or restarts the task, once the attempt has ended for that. */
@@ -548,6 +551,14 @@ export class Attempt {
   oldestStep(): Try | undefined {
     const [name, began] = this.runningSteps?.entries().next().value ?? [];
     return name === undefined ? undefined : { name, began: began! };
+  }
+
+  /**
+   * @internal Returns a Permanent in place of an error that the definition excludes from retries. The error of a stopped
+   * handler stays as it is, because the stop may have caused it.
+   */
+  applyRetryRules(error: unknown): unknown {
+    return this.retryRules && !this.#stopping ? applyRetryRules(this.retryRules, error) : error;
   }
 
   /** @internal Notes the error of a try that is not recorded. */

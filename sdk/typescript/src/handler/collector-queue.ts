@@ -319,7 +319,7 @@ export class CollectorQueue {
     if (call.givenUp) {
       return;
     }
-    const outcomes = call.lane === this.#lastRetries ? this.#finishLastRetries(returned) : returned;
+    const outcomes = call.lane === this.#lastRetries ? this.#finishLastRetries(items, returned) : returned;
     items.forEach((item, i) => item.settle(outcomes[i]));
     if (call.wanted > 0) {
       this.#running--;
@@ -332,7 +332,7 @@ export class CollectorQueue {
    * size of later calls is adapted to the outcomes. If the call had several items and all have failed, a single bad
    * item may be the cause. Their retryable errors are then replaced by `Snooze`, so that the tasks run again.
    */
-  #finishLastRetries(outcomes: unknown[]): unknown[] {
+  #finishLastRetries(items: Item[], outcomes: unknown[]): unknown[] {
     const lane = this.#lastRetries;
     if (outcomes.findIndex((outcome) => !isError(outcome)) >= 0) {
       lane.size = Math.min(2 * lane.size, this.limits.size);
@@ -342,8 +342,8 @@ export class CollectorQueue {
     if (outcomes.length === 1) {
       return outcomes;
     }
-    return outcomes.map((outcome) => {
-      const intention = intentionIn(outcome);
+    return outcomes.map((outcome, i) => {
+      const intention = intentionIn(items[i]!.attempt!.applyRetryRules(outcome));
       // A `Permanent` always concerns only its own item.
       const keepsOutcome = intention instanceof Snooze || intention instanceof Permanent;
       return keepsOutcome ? outcome : new Snooze(SNOOZE_SECONDS, "a call with several last retries failed");

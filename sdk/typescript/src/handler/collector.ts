@@ -155,7 +155,7 @@ async function runCall(fn: CollectorFunction<unknown, unknown>, values: unknown[
     if (!(intentionIn(e) instanceof Snooze)) {
       span?.fail(e);
     }
-    return Array<unknown>(count).fill(sharedError(e, count));
+    return Array<unknown>(count).fill(sharedError(e, count, attempts));
   } finally {
     span?.end();
   }
@@ -193,8 +193,8 @@ function isRejection(value: any): value is PromiseRejectedResult {
  * Returns the error that every item gets when the function has thrown. If the call has several items, any of them may
  * be the cause, so the returned error is not permanent.
  */
-function sharedError(thrown: unknown, count: number): Error {
-  const permanent = permanentIn(thrown);
+function sharedError(thrown: unknown, count: number, attempts: Attempt[]): Error {
+  const permanent = permanentIn(thrown) ?? attempts.values().map((attempt) => permanentIn(attempt.applyRetryRules(thrown))).find(Boolean);
   if (count > 1 && permanent) {
     // An error that is wrapped in a `TaskraftError` no longer counts as permanent.
     return new TaskraftError(`a call with several items failed: ${permanent.message}`, { cause: thrown });

@@ -73,12 +73,17 @@ export class Execution {
     }
     const handle = async (): Promise<unknown> => {
       forgetAll(); // promises that were created earlier do not belong to the handler
-      // The `await` is needed. Without it, the handler's promise would get its subscriber too late, and the handler
-      // would look like an async function that nothing awaits.
-      return await task.handler(input, attempt);
+      try {
+        // The `await` is needed. Without it, the handler's promise would get its subscriber too late, and the handler
+        // would look like an async function that nothing awaits.
+        return await task.handler(input, attempt);
+      } catch (e) {
+        throw attempt.applyRetryRules(e);
+      }
     };
     const call = (): Promise<unknown> => asRunningTask(attempt, attempt.host.level ?? 0, handle);
     attempt.running = this;
+    attempt.retryRules = task.handling;
     this.#handler = task.handler;
     if (handlersWithWaits.has(task.handler)) {
       // Turn the promise hooks on now, so that they see every async function that leads to the handler's first wait.

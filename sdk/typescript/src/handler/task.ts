@@ -5,6 +5,7 @@ import { hintAtMethods } from "../core/bullmq.js";
 import { oneOf, rule, type Shape } from "../core/checks.js";
 import { toSeconds } from "../core/durations.js";
 import { now } from "../core/pause.js";
+import { MATCHERS, type RetryRules } from "../core/retry-rules.js";
 import { check, type StandardSchema } from "../core/schema.js";
 import { shared } from "../core/shared.js";
 import type { Sent } from "../core/values.js";
@@ -28,7 +29,7 @@ export type GivenWithOptions<Input> = undefined extends Input
   : [input: Input, options?: RequestOptions];
 
 /** How the tasks of a kind are handled, as opposed to the options that the masters get. */
-export interface HandlingOptions {
+export interface HandlingOptions extends RetryRules {
   /**
    * Runs the handler in a worker thread or a child process, which a timeout or a cancellation terminates. Use it for
    * CPU-intensive handlers. Requires `module`. Default: the handler runs on the worker's event loop.
@@ -152,6 +153,8 @@ const TASK: Shape<AnyOptions> = {
   isolate: ISOLATE,
   module: MODULE,
   keys: KEYS,
+  retryOn: MATCHERS,
+  noRetryOn: MATCHERS,
 };
 
 /**
@@ -183,7 +186,7 @@ export function task(
     return task(kind, {}, second);
   }
   checkTaskOptions(`task("${kind}")`, second, TASK);
-  const { input, isolate, module, keys, ...options } = second;
+  const { input, isolate, module, keys, retryOn, noRetryOn, ...options } = second;
   if (isolate !== undefined && !(ISOLATE.accepts(isolate) && MODULE.accepts(module))) {
     throw new TypeError(`task("${kind}"): isolate is ${ISOLATE.want}, and requires the option module: ${MODULE.want}`);
   }
@@ -191,7 +194,7 @@ export function task(
     throw new TypeError(`task("${kind}"): keys: want ${KEYS.want}`);
   }
   const made = new Task(kind, options, third!, input ?? undefined);
-  made.handling = { isolate, module, keys };
+  made.handling = { isolate, module, keys, retryOn, noRetryOn };
   if (keys) {
     defineKeys({ kind, queue: options.queue }, keys);
   }

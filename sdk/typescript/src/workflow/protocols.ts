@@ -97,6 +97,7 @@ export interface WorkflowAttempt {
   noteStep(name: string, running: boolean): void;
   admitStep(inSaga: boolean): Promise<void> | undefined;
   endSagaStep(): void;
+  applyRetryRules(error: unknown): unknown;
   noteStepError(failed: Try, outer: string | undefined, error: unknown): void;
   stepFailed(step: string, error: unknown): void;
   write(text: string): void;

@@ -229,7 +229,7 @@ export class Saga implements OpenSaga {
       block.resume = () => void unobserved(() => this.#awaitCompensationsAdded().then(() => this.#wake()));
       insideBlock(block, () => (running ? running.sagaIo.watch(call) : call())).then(
         (value) => resolve({ value }),
-        (error: unknown) => resolve({ error }),
+        (error: unknown) => resolve({ error: isFinal(error) ? error : this.flow.attempt.applyRetryRules(error) }),
       );
       if (this.#interruption !== undefined) {
         this.#wake();

@@ -487,7 +487,8 @@ export class Step implements StepScope {
       flow.innerSteps?.delete(name);
       returned = true;
       step = this.#encode(value);
-    } catch (e) {
+    } catch (thrown) {
+      const e = policy ? thrown : flow.attempt.applyRetryRules(thrown);
       const intention = intentionIn(e);
       const last = !policy || intention instanceof Permanent || earlier + 1 >= (policy.maxAttempts ?? 3);
       step = { name, index, error: describeTry(e, session), result: last ? FINAL : "", content_type: this.#nested ? NESTED : undefined };
