@@ -37,6 +37,7 @@ export type { StandardSchema } from "./core/schema.js";
 export type { Json, Sent } from "./core/values.js";
 export type { Attempt } from "./handler/attempt.js";
 export { type Collector, collector, type CollectorCall, type CollectorOptions } from "./handler/collector.js";
+export type { KindLimits } from "./handler/kind-limits.js";
 export { type Handler, type HandlingOptions, Task, task, type TaskOptions } from "./handler/task.js";
 export { Keys } from "./sealed/keys.js";
 export { Batch, Ended } from "./tasks/batch.js";

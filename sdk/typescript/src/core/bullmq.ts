@@ -5,7 +5,8 @@ import { log } from "./log.js";
 /** Advice for each BullMQ option that Taskraft does not simply offer under another name. */
 export const OPTION_HINTS: Readonly<Record<string, string>> = {
   repeat: "use client().schedule(name, cron, call)",
-  limiter: "use client().queues.update(name, { rate })",
+  limiter: 'use task(kind, { rate: "10/s" }, handler), or client().queues.update(name, { rate }) for a whole queue',
+  concurrency: "use maxRunning in task(kind, options, handler) for all workers together, or a worker's option slots",
   lifo: "use a higher priority",
   parent: "use the option after of the parent task",
   debounce: 'use uniqueKey with onExisting: "replace"',

@@ -97,7 +97,7 @@ const OPTION_ALIASES: Record<string, string> = {
 };
 
 /** The options that only a task's definition takes, because they apply to all tasks of its kind. */
-const DEFINITION_OPTIONS = new Set(["retryOn", "noRetryOn"]);
+const DEFINITION_OPTIONS = new Set(["maxRunning", "rate", "burst", "retryOn", "noRetryOn"]);
 
 /** Throws a TypeError if an option is unknown or has the wrong type. `where` names the call in the message. */
 export function requireOptions(where: string, options: unknown, shape: Record<string, Rule>): void {

@@ -15,6 +15,9 @@ export const SUCCESSORS = 8;
 /** The feature level from which a saga compensates when its task is cancelled or passes its deadline. */
 export const COMPENSATIONS = 8;
 
+/** The feature level from which a worker can limit a kind of task, and its own slots for a queue. */
+export const WORKER_LIMITS = 8;
+
 /** Returns the message for a feature that a cluster does not have yet. */
 export function lacks(feature: string, level: number): string {
   return `${feature} needs feature level ${level}: upgrade the masters and run taskraft cluster finalize`;

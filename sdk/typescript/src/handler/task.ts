@@ -16,6 +16,7 @@ import type { AskOptions } from "../tasks/recipient.js";
 import type { SendSignalOptions, Submitted } from "../tasks/submitted.js";
 import type { RequestOptions } from "../transport/timeouts.js";
 import type { Attempt } from "./attempt.js";
+import { KIND_LIMITS, type KindLimits } from "./kind-limits.js";
 
 /** What runs a task. Its second argument tells about this execution, and takes progress and output. */
 export type Handler<Value, Result> = (value: Value, attempt: Attempt) => Result | Promise<Result>;
@@ -29,7 +30,7 @@ export type GivenWithOptions<Input> = undefined extends Input
   : [input: Input, options?: RequestOptions];
 
 /** How the tasks of a kind are handled, as opposed to the options that the masters get. */
-export interface HandlingOptions extends RetryRules {
+export interface HandlingOptions extends KindLimits, RetryRules {
   /**
    * Runs the handler in a worker thread or a child process, which a timeout or a cancellation terminates. Use it for
    * CPU-intensive handlers. Requires `module`. Default: the handler runs on the worker's event loop.
@@ -149,6 +150,7 @@ const ISOLATE = oneOf("thread", "process");
 const MODULE = rule("import.meta.url or __filename", (value) => (typeof value === "string" && value !== "") || !!value?.href);
 const TASK: Shape<AnyOptions> = {
   ...OPTIONS,
+  ...KIND_LIMITS,
   input: SCHEMA,
   isolate: ISOLATE,
   module: MODULE,
@@ -186,15 +188,18 @@ export function task(
     return task(kind, {}, second);
   }
   checkTaskOptions(`task("${kind}")`, second, TASK);
-  const { input, isolate, module, keys, retryOn, noRetryOn, ...options } = second;
+  const { input, isolate, module, keys, retryOn, noRetryOn, maxRunning, rate, burst, ...options } = second;
   if (isolate !== undefined && !(ISOLATE.accepts(isolate) && MODULE.accepts(module))) {
     throw new TypeError(`task("${kind}"): isolate is ${ISOLATE.want}, and requires the option module: ${MODULE.want}`);
   }
   if (keys === null) {
     throw new TypeError(`task("${kind}"): keys: want ${KEYS.want}`);
   }
+  if (burst && !rate) {
+    throw new TypeError(`task("${kind}"): burst requires the option rate`);
+  }
   const made = new Task(kind, options, third!, input ?? undefined);
-  made.handling = { isolate, module, keys, retryOn, noRetryOn };
+  made.handling = { isolate, module, keys, retryOn, noRetryOn, maxRunning, rate, burst };
   if (keys) {
     defineKeys({ kind, queue: options.queue }, keys);
   }

@@ -10,9 +10,9 @@ import { type Answer, type Exchange, Lost, type Wire } from "./wire.js";
 /** @internal */
 export const STATUS_PATH = "/v1/cluster/status";
 
-/** @internal Returns the error for a master or a cluster below OLDEST_LEVEL. */
-export function tooOld(detail: string): Refused {
-  return new Refused(409, { reason: "LEVEL_REFUSED", detail, metadata: { oldest_level: String(OLDEST_LEVEL) } });
+/** @internal Returns the error for a master or a cluster below `level`, the oldest level that the caller works with. */
+export function tooOld(detail: string, level = OLDEST_LEVEL): Refused {
+  return new Refused(409, { reason: "LEVEL_REFUSED", detail, metadata: { oldest_level: String(level) } });
 }
 
 /**

@@ -18,8 +18,10 @@ export const BAD = new Set(["INVALID_FIELD", "BODY_TOO_LARGE", "MALFORMED_REQUES
 
 /** What a worker says of itself when it asks for tasks. */
 export interface Hello {
-  queues: { queue: string; weight: number }[];
+  queues: { queue: string; weight: number; slots: number | undefined }[];
   kinds: string[];
+  /** The API's KindLimit for each kind that has limits. Unset if no kind has any, because older masters reject the field. */
+  limits: Json[] | undefined;
   labels: Readonly<Record<string, string>>;
   /** What its tasks share. */
   has: Amounts | undefined;
@@ -62,6 +64,15 @@ export class Identity {
     if (this.generated) {
       this.id = generateId(this.boot);
     }
+  }
+
+  /** Returns the name of a limit in `hello`, which a cluster below WORKER_LIMITS would not enforce. */
+  findLimit(): string | undefined {
+    const { limits: [limit] = [], queues } = this.hello;
+    if (limit) {
+      return `the option ${limit.max_running ? "maxRunning" : "rate"} of task "${limit.kind}"`;
+    }
+    return queues.some(({ slots }) => slots) ? "the worker's option queueSlots" : undefined;
   }
 
   /** Returns the fields of a request for tasks that depend on the cluster's feature level. */

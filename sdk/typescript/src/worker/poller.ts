@@ -76,7 +76,15 @@ export class Poller {
       this.intake.full = !(await this.table.roomy(0.25));
       return true;
     }
-    await this.requests.requireOldestLevel(signal);
+    try {
+      await this.requests.requireOldestLevel(signal);
+    } catch (e) {
+      if (!(e instanceof Refused)) {
+        throw e;
+      }
+      await this.intake.bear(e, signal);
+      return true;
+    }
     // A request that waits keeps the session alive, also that of a machine which is gone.
     let wait = this.exitWhenDone ? 0.5 : Math.min(this.me.ttl / 2, LONG_WAIT);
     const { slots } = this.table;

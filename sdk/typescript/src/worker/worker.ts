@@ -12,6 +12,7 @@ import { now, onAbort } from "../core/pause.js";
 import { shared } from "../core/shared.js";
 import type { Attempt } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
+import { toKindLimit } from "../handler/kind-limits.js";
 import { Isolates } from "../isolation/isolates.js";
 import type { Amounts } from "../tasks/call.js";
 import { Emitter, type Listener, type Listeners, type WorkerEvents } from "./events.js";
@@ -46,6 +47,11 @@ export interface WorkerOptions<Time extends Duration = number> {
   maxKeptBytes?: number;
   /** Queues with their weights; default: those that its tasks are submitted to. */
   queues?: Readonly<Record<string, number>>;
+  /**
+   * The most slots that the tasks of a queue may occupy in this worker, such as `{ video: 2 }`. Each name must be one of
+   * the worker's queues. Needs feature level 8. Default: every queue may use all slots.
+   */
+  queueSlots?: Readonly<Record<string, number>>;
   /** The worker's name; default: the host's with a random part. */
   id?: string;
   /**
@@ -84,6 +90,10 @@ const WORKER: is.Shape<WorkerOptions> = {
   maxKept: LIMIT,
   maxKeptBytes: LIMIT,
   queues: is.rule(`${NAMES.want}, or ${WEIGHTS.want}`, (value) => NAMES.accepts(value) || WEIGHTS.accepts(value)),
+  queueSlots: is.rule(
+    "queue names with 1 to 4096 slots each, such as { video: 2 }",
+    (value) => is.isObject(value) && Object.values(value).every((count) => LIMIT.accepts(count) && count !== 0 && Number(count) <= 4096),
+  ),
   id: is.text,
   app: is.text,
   labels: is.anyLabels,
@@ -149,6 +159,11 @@ export class Worker {
     }
     const queues = weights(options.queues ?? tasks.map((t) => t.options.queue ?? "default"));
     is.requireOptionsOrNull("Worker", options, WORKER);
+    const queueSlots = new Map(Object.entries(options.queueSlots ?? {}));
+    const unserved = queueSlots.keys().find((queue) => !Object.hasOwn(queues, queue));
+    if (unserved !== undefined) {
+      throw new TypeError(`Worker: queueSlots: the worker does not serve the queue "${unserved}": want ${Object.keys(queues).join(", ")}`);
+    }
     this.#log = guardLog(options.log ?? logToStderr);
     this.#drainTimeout = parseSeconds(drainTimeout);
     this.#slots = slots;
@@ -193,11 +208,13 @@ export class Worker {
       this.#checkStuck();
       waitingSlots.check(this.#running(), now());
     };
+    const kindLimits = tasks.flatMap(({ kind, handling }) => toKindLimit(kind, handling) ?? []);
     let id = options.id;
     this.#links = places.map(([masters, some]) => {
       const hello = {
-        queues: some.map((queue) => ({ queue, weight: queues[queue]! })),
+        queues: some.map((queue) => ({ queue, weight: queues[queue]!, slots: queueSlots.get(queue) })),
         kinds: [...this.#tasks.keys()].sort(),
+        limits: kindLimits.length > 0 ? kindLimits : undefined,
         labels,
         has,
         steps: true as const,

@@ -5,7 +5,7 @@
  */
 
 import { NoMaster, NotTrusted, Refused } from "../core/errors.js";
-import { OLDEST_LEVEL } from "../core/feature.js";
+import { lacks, OLDEST_LEVEL, WORKER_LIMITS } from "../core/feature.js";
 import { now, pause } from "../core/pause.js";
 import type { Json } from "../core/values.js";
 import { fill } from "../transport/blobs.js";
@@ -43,17 +43,22 @@ export class Requests {
    * Waits until the cluster is known to have at least OLDEST_LEVEL. Throws Refused if the leader reports a lower level.
    * A follower's lower level is not trusted, because it may be outdated. If the status request is rejected for another
    * reason, the method returns, and the following request for tasks gets the same error.
+   *
+   * A worker with limits needs WORKER_LIMITS instead. It must not ask for tasks while the level is unknown, so any
+   * rejection is thrown.
    */
   async requireOldestLevel(signal: AbortSignal): Promise<void> {
     const { me } = this;
     const began = now();
-    while (this.#level < OLDEST_LEVEL && now() >= this.#rejectedAt + LEVEL_CACHE_SECONDS && !signal.aborted) {
+    const limit = me.findLimit();
+    const level = limit ? WORKER_LIMITS : OLDEST_LEVEL;
+    while (this.#level < level && (limit || now() >= this.#rejectedAt + LEVEL_CACHE_SECONDS) && !signal.aborted) {
       const { at } = me.masters;
       let status: Json;
       try {
         status = await this.#readStatus({ patience: LEVEL_TIMEOUT_SECONDS, signal });
       } catch (e) {
-        if (isTooOld(e)) {
+        if (isTooOld(e) || (limit && !(e instanceof NoMaster))) {
           throw e;
         }
         if (e instanceof NoMaster) {
@@ -63,12 +68,13 @@ export class Requests {
         }
         continue;
       }
-      if (this.#level >= OLDEST_LEVEL) {
+      if (this.#level >= level) {
         return;
       }
-      const why = `the cluster is at feature level ${status.feature_level ?? 0}, and this SDK needs level ${OLDEST_LEVEL}: run taskraft cluster finalize`;
+      const need = limit ? lacks(limit, level) : `this SDK needs level ${level}: run taskraft cluster finalize`;
+      const why = `the cluster is at feature level ${status.feature_level ?? 0}, and ${need}`;
       if (status.serving) {
-        throw tooOld(why);
+        throw tooOld(why, level);
       }
       if (now() - began > LEVEL_TIMEOUT_SECONDS) {
         me.silence(new NoMaster(`no leader answers, and master ${status.name} reports that ${why}`));
