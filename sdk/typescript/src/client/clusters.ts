@@ -5,7 +5,7 @@ import { dirname, resolve } from "node:path";
 
 import { decodeText } from "../core/textfile.js";
 import type { Json } from "../core/values.js";
-import type { Call } from "../tasks/call.js";
+import { type Call, CALLBACK_OPTIONS } from "../tasks/call.js";
 import type { Settings } from "../transport/settings.js";
 
 const ADDRESSES = ["masters", "http"];
@@ -56,7 +56,7 @@ export class Clusters {
           throw new TypeError(`task ${id} is in cluster ${cluster}, and what waits for it in ${home}`);
         }
       }
-      this.checkFollowing(home, [...(options.onSuccess ?? []), ...(options.onDead ?? [])]);
+      this.checkFollowing(home, CALLBACK_OPTIONS.flatMap((name) => [...(options[name] ?? [])]));
     });
     this.checkFollowing(home, following);
     return home;

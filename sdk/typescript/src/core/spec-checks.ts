@@ -101,7 +101,7 @@ function findViolations(prefix: string, given: Json, maxPayload: number, isCallb
   const limit = limitBeforeStart(spec);
   add(limit ?? "", limit && "the task would never run: want more than the time until its start, because both count from the submit");
   add("unique_until", spec.unique_until && !spec.unique_key && "given without a unique_key");
-  for (const name of ["on_success", "on_dead"]) {
+  for (const name of ["on_success", "on_dead", "follow_up"]) {
     (spec[name] ?? []).forEach((callback: Json, i: number) =>
       found.push(...findViolations(`${prefix}${name}[${i}].`, callback, maxPayload, true)),
     );

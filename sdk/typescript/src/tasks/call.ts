@@ -229,6 +229,9 @@ export const KEYS = is.rule("the result of Keys.read(file)", (value) => typeof v
 /** @internal */
 export const SCHEMA = is.rule("a schema of zod, valibot or another Standard Schema library", (value) => !!value?.["~standard"]);
 
+/** @internal The options of a task that hold callbacks. */
+export const CALLBACK_OPTIONS = ["onSuccess", "onDead", "followUp"] as const;
+
 /** null would read as "no limit" for these options, which always have one. */
 const LARGEST = { timeout: '"30d"', maxAttempts: "100", retain: '"365d"' };
 
@@ -250,7 +253,7 @@ export function mergeOptions(defaults: Options, given: Options): Options {
       merged[name] = is.defined({ ...(asFields(defaults[name]) as object), ...(asFields(given[name]) as object) });
     }
   }
-  for (const name of ["after", "afterItems", "onSuccess", "onDead"] as const) {
+  for (const name of ["after", "afterItems", ...CALLBACK_OPTIONS] as const) {
     if (defaults[name] && given[name]) {
       merged[name] = [...new Set([...defaults[name], ...given[name]])];
     }
@@ -275,7 +278,7 @@ export function toSpec(options: Options, specOf: (callback: Call<unknown>) => Js
   for (const name of Object.keys(options) as (keyof Options)[]) {
     const rule: is.Rule | undefined = OPTIONS[name];
     const value = is.convertValue(rule, options[name]);
-    if (name === "onSuccess" || name === "onDead") {
+    if (CALLBACK_OPTIONS.some((callbacks) => callbacks === name)) {
       spec[name] = value ? callbacksOf(name, value).map(specOf) : value;
     } else if (value !== undefined) {
       spec[name] = is.writeOption(name, value, rule?.want ?? "a known option", WRITERS[name]);
@@ -435,7 +438,7 @@ export function checkInputs(calls: readonly Call<unknown>[]): Promise<unknown> |
     } else if (checked) {
       judge(one, checked);
     }
-    for (const name of ["onSuccess", "onDead"] as const) {
+    for (const name of CALLBACK_OPTIONS) {
       if (one.options[name] !== undefined) {
         callbacksOf(name, one.options[name]).forEach(visit);
       }

@@ -537,7 +537,10 @@ export class InlineCluster {
     const { state, id, spec } = record;
     this.#kept.get(id)?.drop();
     await this.#cancelAll(task.giveUp(record.waits));
-    for (const callback of (state === "SUCCEEDED" ? spec.on_success : state === "DEAD" ? spec.on_dead : []) ?? []) {
+    const ofState = state === "SUCCEEDED" ? spec.on_success : state === "DEAD" ? spec.on_dead : [];
+    const callbacks = task.hasSubmittedCallbacks ? [] : [...(ofState ?? []), ...(spec.follow_up ?? [])];
+    task.hasSubmittedCallbacks = true;
+    for (const callback of callbacks) {
       await this.submit(callback, id);
     }
     task.finish(record);
