@@ -21,7 +21,7 @@ import type { Json, Sent } from "../core/values.js";
 import { Batch } from "../tasks/batch.js";
 import { BROADCAST, Broadcast, type BroadcastOptions, toBroadcast } from "../tasks/broadcast.js";
 import { type Call, callbacksOf, checkInputs, type Definition, duration, type Duration, OPTIONS } from "../tasks/call.js";
-import { type ByKey, inScope, type KeyScope, keyOf, SCOPE, toByKey } from "../tasks/key-scope.js";
+import { type ByKey, findByRequestId, inScope, type KeyScope, keyOf, SCOPE, toByKey } from "../tasks/key-scope.js";
 import { ASK, type AskOptions, Recipient, type ValueOptions } from "../tasks/recipient.js";
 import { findKeys } from "../tasks/recipient-keys.js";
 import { createSchedule, SCHEDULE, type ScheduleOptions, scheduleSpec } from "../tasks/schedules.js";
@@ -351,6 +351,52 @@ export class Client {
       }
       throw e;
     }
+  }
+
+  /**
+   * Returns the newest task that was submitted with a `requestId`, in any state and also from the archive. Needs
+   * feature level 8.
+   *
+   * @param requestId The task's name: the option `requestId` of its submit.
+   * @param options `task` is the task's definition, which supplies the kind, the result's type and the keys of an
+   *   encrypted task. `queue` and `kind` narrow the look-up. With several clusters, those of `queue` are asked, or
+   *   else those of the definition's queue. `timeout` and `signal` bound the call.
+   * @throws `Refused` with the reason TASK_NOT_FOUND if no task has the name, KEY_AMBIGUOUS if several queues or kinds
+   *   have it, or LEVEL_REFUSED below feature level 8.
+   * @example
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { client, task } from "taskraft";
+   * import { inline } from "taskraft/testing";
+   *
+   * const double = task("double", (n: number) => 2 * n);
+   * const mode = inline([double]);
+   * await double.using({ requestId: "order-17" }).submit(21);
+   * const found = await client().byRequestId("order-17", { task: double });
+   * assert.equal(await found.result(), 42);
+   * mode.close();
+   * ```
+   */
+  async byRequestId<Result = unknown>(
+    requestId: string,
+    options: RequestOptions & KeyScope & { task?: Definition<Result> } = {},
+  ): Promise<Submitted<Sent<Result>>> {
+    const request = checked("byRequestId()", options, { ...DEFINITION, ...SCOPE });
+    const { task, queue, kind = task?.kind } = options;
+    const isRouted = this.#names.length > 1 && (queue || task);
+    const clients = isRouted ? this.#places.clusters!.places(queue || task?.options.queue).map((name) => this.cluster(name)) : [this];
+    let notFound: unknown;
+    for (const one of clients) {
+      try {
+        return one.task(await findByRequestId(one.masters, requestId, { queue, kind }, request), task);
+      } catch (e) {
+        if (!(e instanceof Refused && e.reason === "TASK_NOT_FOUND")) {
+          throw e;
+        }
+        notFound = e; // the queue may be moving, and the task may be in the previous cluster
+      }
+    }
+    throw notFound;
   }
 
   /**

@@ -18,6 +18,9 @@ export const COMPENSATIONS = 8;
 /** The feature level from which a worker can limit a kind of task, and its own slots for a queue. */
 export const WORKER_LIMITS = 8;
 
+/** The feature level from which a task can be looked up by its request id. */
+export const REQUEST_ID_LOOKUP = 8;
+
 /** Returns the message for a feature that a cluster does not have yet. */
 export function lacks(feature: string, level: number): string {
   return `${feature} needs feature level ${level}: upgrade the masters and run taskraft cluster finalize`;

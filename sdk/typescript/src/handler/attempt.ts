@@ -193,6 +193,11 @@ export class Attempt {
     return this.maxAttempts > 0 && this.#failures + 1 >= this.maxAttempts;
   }
 
+  /** The `requestId` that the task was submitted with, which is its name. "" if it has none, and below feature level 8. */
+  get requestId(): string {
+    return this.assignment.request_id ?? "";
+  }
+
   /** The task's labels. */
   get labels(): Readonly<Record<string, string>> {
     return this.assignment.labels ?? {};

@@ -11,7 +11,7 @@ import { runningTask } from "../core/tracking.js";
 import type { Json } from "../core/values.js";
 import { Attempt, type Host } from "../handler/attempt.js";
 import type { AnyTask } from "../handler/execute.js";
-import type { ByKey } from "../tasks/key-scope.js";
+import type { ByKey, KeyScope } from "../tasks/key-scope.js";
 import { hasEnded } from "../transport/result-stream.js";
 import type { InlineWorker } from "../worker/inline-host.js";
 import { KeptHandler } from "../worker/kept.js";
@@ -175,6 +175,20 @@ export class InlineCluster {
       throw new Refused(404, { reason: "TASK_NOT_FOUND", detail: `no unfinished task has the unique key ${key.uniqueKey}` });
     }
     return found;
+  }
+
+  /** Returns the record of the newest task with a request id. Throws Refused if several queues or kinds have the id. */
+  findByRequestId(requestId: string, { queue, kind }: KeyScope): Json {
+    const found = this.records.filter(({ spec }) => spec.request_id === requestId && (!queue || queue === spec.queue) && (!kind || kind === spec.kind));
+    const scopes = new Set(found.map(({ spec }) => `queue ${spec.queue}, kind ${spec.kind}`));
+    if (scopes.size === 0) {
+      throw new Refused(404, { reason: "TASK_NOT_FOUND", detail: `no task has the request id ${requestId}` });
+    }
+    if (scopes.size > 1) {
+      const detail = `several tasks have the request id ${requestId}, so name a queue or a kind: ${[...scopes].join("; ")}`;
+      throw new Refused(409, { reason: "KEY_AMBIGUOUS", detail });
+    }
+    return found.at(-1)!;
   }
 
   /**

@@ -43,8 +43,8 @@ export class InlineMasters implements InlineHost {
       return this.inline.value(of ? Number(of) : undefined, Object.fromEntries(new URLSearchParams(parameters)));
     }
     if (path.startsWith("/v1/tasks:find?")) {
-      const { unique_key, queue, kind } = Object.fromEntries(new URLSearchParams(path.slice(path.indexOf("?"))));
-      return this.inline.find({ uniqueKey: unique_key!, queue, kind });
+      const { unique_key, request_id, queue, kind } = Object.fromEntries(new URLSearchParams(path.slice(path.indexOf("?"))));
+      return request_id ? this.inline.findByRequestId(request_id, { queue, kind }) : this.inline.find({ uniqueKey: unique_key!, queue, kind });
     }
     const [, id] = /^\/v1\/tasks\/(\d+)$/.exec(path) ?? unsupported(path);
     return this.inline.exported(Number(id));

@@ -150,7 +150,7 @@ export class InlineTask {
     this.#settle();
     const which = { task: id, fence: String(fence), attempt: ++record.attempts, round: this.#round, submit_time };
     const open = this.inSaga && this.cancelReason === undefined ? [...waits, SAGA_WAIT] : [...waits];
-    const known = { failures: record.failures, max_attempts: this.maxAttempts, labels: spec.labels };
+    const known = { failures: record.failures, max_attempts: this.maxAttempts, labels: spec.labels, request_id: spec.request_id };
     return { ...which, ...known, ...this.#input, queue: spec.queue, kind: spec.kind, steps: [...steps], waits: open, published: [...this.#published.values()] };
   }
 

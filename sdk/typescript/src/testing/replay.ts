@@ -160,11 +160,11 @@ class DryRun {
 
   #assignment(): Json {
     const { id, spec, submit_time, schedule, fire_time } = this.record;
-    const { queue = "default", kind, labels, max_attempts } = spec;
+    const { queue = "default", kind, labels, max_attempts, request_id } = spec;
     const restart = this.#steps.find(isRestart);
     const input = restart ? { payload: restart.result, content_type: restart.content_type } : { payload: spec.payload, content_type: spec.content_type };
     const history = { steps: [...this.#steps], waits: this.#waits, published: [...this.#published.values()] };
-    return { task: String(id), fence: "1", queue, kind, labels, max_attempts, submit_time, schedule, fire_time, ...input, ...history };
+    return { task: String(id), fence: "1", queue, kind, labels, max_attempts, request_id, submit_time, schedule, fire_time, ...input, ...history };
   }
 
   /**

@@ -29,6 +29,8 @@ export class Input<Payload = unknown, Result = unknown> {
   readonly queue: string;
   /** The kind of the input task. */
   readonly kind: string;
+  /** The `requestId` that the input task was submitted with, or `""` if it has none. */
+  readonly requestId: string;
   /** The error of the input task's last attempt, or `""` if there is none. */
   readonly error: string;
   /** The reason why the input task is DEAD or CANCELLED, or `""` if there is none. */
@@ -43,6 +45,7 @@ export class Input<Payload = unknown, Result = unknown> {
     this.state = record.state ?? "";
     this.queue = record.queue ?? "";
     this.kind = record.kind ?? "";
+    this.requestId = record.request_id ?? "";
     this.error = record.error ?? "";
     this.reason = record.reason ?? "";
     this.#record = record;
@@ -61,7 +64,8 @@ export class Input<Payload = unknown, Result = unknown> {
   }
 
   /**
-   * Returns the result of the input task.
+   * Returns the result of the input task. In a `followUp` callback, check `state` first: only a task that has
+   * succeeded has a result.
    *
    * @throws TaskDead if the task is DEAD.
    * @throws TaskCancelled if the task is CANCELLED.
