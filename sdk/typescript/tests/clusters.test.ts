@@ -96,6 +96,21 @@ test("21: a queue moves to another cluster while its tasks run", async (t) => {
   assert.throws(() => after.cluster("none"), /there is no cluster "none"/);
 });
 
+test("a request id is found in the clusters of its queue, and a followUp stays in its cluster", async (t) => {
+  const [old, young] = await pair(t);
+  const clusters = { old: { http: [old.http] }, new: { http: [young.http] } };
+  writeFileSync(file, JSON.stringify({ clusters, queues: { moving: ["new", "old"], "*": "old" } }));
+  const client = new Client({ clusters: file });
+  const move = task("move", { queue: "moving" }, () => 1);
+  await old.client.submit(move.using({ requestId: "earlier" }).call());
+  await client.submit(move.using({ requestId: "later" }).call());
+  assert.equal((await client.byRequestId("earlier", { task: move })).cluster, "old");
+  assert.equal((await client.byRequestId("later", { queue: "moving" })).cluster, "new");
+  await assert.rejects(client.byRequestId("never", { task: move }), { reason: "TASK_NOT_FOUND" });
+  await assert.rejects(client.byRequestId("later"), /there are several clusters/);
+  await assert.rejects(client.submit(move.using({ followUp: [call("other")] }).call()), /queue default is in cluster old/);
+});
+
 test("a task that is called stays in the cluster of the caller", async (t) => {
   const [one, two] = await pair(t);
   const clusters = { one: { http: [one.http] }, two: { http: [two.http] } };

@@ -9,6 +9,9 @@ function handle(act: string, attempt: Attempt): string {
   if (act === "invalid") {
     throw new Invalid("no such account");
   }
+  if (act === "name") {
+    return attempt.requestId;
+  }
   if (attempt.number > 1) {
     return `attempt ${attempt.number}`;
   }

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 
-import { Client, task, Worker } from "taskraft";
+import { call, Client, task, Worker } from "taskraft";
 import { endProcess, startMaster } from "../dist/testing.js";
 import { MASTER, REPOSITORY } from "./places.js";
 
@@ -62,4 +62,25 @@ test("masters are rejected until they are upgraded and finalized", { skip }, asy
   const worker = newWorker();
   const sent = await client.submit(trip.call(100_000));
   assert.equal(await sent.result({ timeout: 60 }).finally(() => worker.stop()), 100_000);
+});
+
+test("the previous release drops no limit, look-up or callback silently", { skip }, async (t) => {
+  await start(t, LEVEL_7, mkdtempSync(join(tmpdir(), "taskraft-released-")));
+  const client = new Client({ masters: [HTTP!] });
+  const limited = task("limited", { rate: "1/s" }, () => 1);
+  const waiting = await client.submit(limited.using({ requestId: "name" }).call());
+  const workers = [
+    [[limited], {}, /the option rate of task "limited" needs feature level 8/],
+    [[trip], { queueSlots: { default: 1 } }, /queueSlots needs feature level 8/],
+  ] as const;
+  for (const [tasks, options, detail] of workers) {
+    const worker = new Worker(tasks, { ...options, client, log: () => undefined }).on("error", () => undefined);
+    await assert.rejects(worker.done, { reason: "LEVEL_REFUSED", detail }).finally(() => worker.stop());
+  }
+  assert.equal((await waiting.get()).attempts, 0);
+  await assert.rejects(client.byRequestId("name"), { reason: "LEVEL_REFUSED", detail: /^byRequestId\(\) needs feature level 8/ });
+  const followed = trip.using({ followUp: [call("after")] }).call(1);
+  for (const send of [() => client.submit(followed), () => client.batch([followed]), () => client.schedule("daily", "@daily", followed)]) {
+    await assert.rejects(send, /unknown key "followUp".*upgrade them/);
+  }
 });

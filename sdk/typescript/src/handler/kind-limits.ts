@@ -34,7 +34,7 @@ const RATE = is.rule(
 /** @internal */
 export const KIND_LIMITS: is.Shape<KindLimits> = { maxRunning: COUNT, rate: RATE, burst: COUNT };
 
-/** @internal Returns the API's KindLimit for limits that fit KIND_LIMITS, or undefined if they limit nothing. */
+/** Returns the API's KindLimit for limits that fit KIND_LIMITS, or undefined if they limit nothing. */
 export function toKindLimit(kind: string, limits: KindLimits): Json | undefined {
   const { maxRunning, rate, burst } = is.converted(limits, KIND_LIMITS);
   if (!maxRunning && !rate) {
