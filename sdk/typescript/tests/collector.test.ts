@@ -149,7 +149,7 @@ test("last retries share calls while they succeed", async () => {
     calls.push(items);
     if (items.includes(13)) throw new RangeError("bad");
   }, { size: 3, wait: "1h" });
-  const attempt = { failures: 2, isLast: true, deadline: Infinity, host: { slots: 6 }, assignment: {} } as unknown as Attempt;
+  const attempt = { failures: 2, isLast: true, deadline: Infinity, host: { slots: 6 }, assignment: {}, applyRetryRules: (e: unknown) => e } as unknown as Attempt;
   const retry = (...items: number[]) => Promise.all(items.map((item) => collect(item, attempt).catch((e: Error) => e.constructor)));
   await retry(1, 2);
   assert.deepEqual(await retry(4, 5, 6, 7, 13), [undefined, undefined, undefined, Snooze, Snooze]);

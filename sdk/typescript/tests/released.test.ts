@@ -9,7 +9,7 @@ import { test, type TestContext } from "node:test";
 
 import { call, Client, task, Worker } from "taskraft";
 import { endProcess, startMaster } from "../dist/testing.js";
-import { MASTER, REPOSITORY } from "./places.js";
+import { MASTER, REPOSITORY, TASKRAFT } from "./places.js";
 
 const PORTS = [MASTER, MASTER + 1, MASTER + 2];
 const [GRPC, RAFT, HTTP] = PORTS.map((port) => `127.0.0.1:${port}`);
@@ -65,7 +65,8 @@ test("masters are rejected until they are upgraded and finalized", { skip }, asy
 });
 
 test("the previous release drops no limit, look-up or callback silently", { skip }, async (t) => {
-  await start(t, LEVEL_7, mkdtempSync(join(tmpdir(), "taskraft-released-")));
+  const directory = mkdtempSync(join(tmpdir(), "taskraft-released-"));
+  const stopOld = await start(t, LEVEL_7, directory);
   const client = new Client({ masters: [HTTP!] });
   const limited = task("limited", { rate: "1/s" }, () => 1);
   const waiting = await client.submit(limited.using({ requestId: "name" }).call());
@@ -83,4 +84,8 @@ test("the previous release drops no limit, look-up or callback silently", { skip
   for (const send of [() => client.submit(followed), () => client.batch([followed]), () => client.schedule("daily", "@daily", followed)]) {
     await assert.rejects(send, /unknown key "followUp".*upgrade them/);
   }
+
+  await stopOld();
+  await start(t, TASKRAFT, directory);
+  await assert.rejects(client.submit(followed), { reason: "LEVEL_REFUSED" });
 });
