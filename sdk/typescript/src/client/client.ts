@@ -362,7 +362,7 @@ export class Client {
    *   encrypted task. `queue` and `kind` narrow the look-up. With several clusters, those of `queue` are asked, or
    *   else those of the definition's queue. `timeout` and `signal` bound the call.
    * @throws `Refused` with the reason TASK_NOT_FOUND if no task has the name, KEY_AMBIGUOUS if several queues or kinds
-   *   have it, or LEVEL_REFUSED below feature level 8.
+   *   have it, or LEVEL_REFUSED if the masters are too old.
    * @example
    * ```ts
    * import assert from "node:assert/strict";

@@ -193,7 +193,7 @@ export class Attempt {
     return this.maxAttempts > 0 && this.#failures + 1 >= this.maxAttempts;
   }
 
-  /** The `requestId` that the task was submitted with, which is its name. "" if it has none, and below feature level 8. */
+  /** The `requestId` that the task was submitted with, which is its name. "" if it has none. Needs feature level 8. */
   get requestId(): string {
     return this.assignment.request_id ?? "";
   }
