@@ -18,6 +18,7 @@ from .._tasks.ask import V
 from .._tasks.call import Call, Options, check_names, merged, normalized
 from .._tasks.submitted import Submitted
 from .._values.arguments import Signature, UnknownArguments
+from .._values.retry_rule import ErrorClasses, RetryRule
 from .._workflow.context import of_attempt
 from .._workflow.unstarted import must_be_awaited
 from ..errors import RetryAfter
@@ -69,6 +70,7 @@ class Task(Generic[P, R]):
         process: bool,
         options: Options,
         keys: Keys | None = None,
+        retry_rule: RetryRule | None = None,
     ) -> None:
         check_names(options)
         functools.update_wrapper(self, function)
@@ -77,6 +79,7 @@ class Task(Generic[P, R]):
         self.process = process
         self.options = normalized(options)
         self.keys = keys
+        self.retry_rule = retry_rule or RetryRule()
         self._declared = frozenset(options)
         self._signature = Signature(function)
 
@@ -241,7 +244,13 @@ def task(function: Callable[P, R], /) -> Task[P, R]:
 
 @overload
 def task(
-    *, kind: str = "", process: bool = False, keys: Keys | None = None, **options: Unpack[Options]
+    *,
+    kind: str = "",
+    process: bool = False,
+    keys: Keys | None = None,
+    retry_on: ErrorClasses | None = None,
+    no_retry_on: ErrorClasses | None = None,
+    **options: Unpack[Options],
 ) -> _Decorator:
     ...
 
@@ -253,6 +262,8 @@ def task(
     kind: str = "",
     process: bool = False,
     keys: Keys | None = None,
+    retry_on: ErrorClasses | None = None,
+    no_retry_on: ErrorClasses | None = None,
     **options: Any,
 ) -> Any:
     """Makes a function a task: @task, or @task(queue="mail", max_attempts=5).
@@ -260,13 +271,27 @@ def task(
     The kind is the function's name unless another one is given. `async def` runs on the worker's
     event loop, `def` on a thread, and with process=True in a process of its own. keys seal its
     payloads and results: see taskraft.sealed.
+
+    Args:
+        retry_on: An exception class, or a sequence of them. Only these errors are retried, and any other error makes
+            the task DEAD immediately. A class also matches a cause or a member of an exception group. Errors such as
+            `RetryAfter`, timeouts, crashes and Taskraft's transient errors, such as `NoMaster`, keep their effect. By
+            default, all errors are retried.
+        no_retry_on: The exception classes that make the task DEAD immediately, even if `retry_on` matches too. A
+            transient error of Taskraft matches only `TaskraftError` and its subclasses. By default, there are none.
+        **options: The default options of each submit, such as `queue` or `max_attempts`.
+
+    Raises:
+        TypeError: If an option is unknown or has the wrong type.
+        ValueError: If another function has the same kind.
     """
+    retry_rule = RetryRule(retry_on, no_retry_on)
 
     def decorate(function: Callable[..., Any]) -> Task[Any, Any]:
         if not callable(function):
             raise TypeError(f"function: got {function!r:.120}, want a function. Pass a name as @taskraft.task(kind=…)")
         new: Task[Any, Any] = Task(
-            function, to_text(kind or function.__name__, "kind"), process, cast(Options, options), keys
+            function, to_text(kind or function.__name__, "kind"), process, cast(Options, options), keys, retry_rule
         )
         there = registry.get(new.kind)
         if there is not None and _place(there.function) != _place(function):

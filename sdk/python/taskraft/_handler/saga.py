@@ -44,8 +44,9 @@ class Saga:
     its compensation with `on_failure`. If a final error leaves the block, the saga runs the compensations in reverse
     order, and then raises `Permanent`.
 
-    The final errors are `Permanent`, `StepFailed`, `TaskDead`, `TaskCancelled` and `WaitTimeout`. Any other exception
-    passes through the block: a suspension, a shutdown, or a failure that will be retried.
+    The final errors are `Permanent`, `StepFailed`, `TaskDead`, `TaskCancelled` and `WaitTimeout`, and the errors that
+    the task's `retry_on` or `no_retry_on` makes permanent. Any other exception passes through the block: a suspension,
+    a shutdown, or a failure that will be retried.
 
     If a compensation fails, the attempt fails even if the handler catches the error, and the next attempt continues
     with that compensation. If a compensation fails permanently, the other compensations still run, and the task becomes

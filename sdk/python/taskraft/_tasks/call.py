@@ -153,13 +153,17 @@ _LISTS = {"after", "after_items", "on_success", "on_dead"}
 # None would read as "no limit" for these options, which always have one.
 _LARGEST = {"timeout": '"30d"', "max_attempts": "100", "retain": '"365d"'}
 
+# These options describe a task's handler, so a submit cannot set them.
+_OF_DEFINITION = {"retry_on", "no_retry_on"}
+
 _INSTEAD_OF_CELERY = {
     "acks_late": "a task is always acknowledged after its handler",
     "args": "pass the arguments to submit_sync",
-    "autoretry_for": "exceptions are retried unless the handler raises taskraft.Permanent",
+    "autoretry_for": "use retry_on in @taskraft.task, without which all exceptions are retried",
     "base": "move the class's hooks into a decorator or middleware",
     "bind": "call taskraft.attempt() in the handler",
     "countdown": "use delay",
+    "dont_autoretry_for": "use no_retry_on in @taskraft.task",
     "eta": "use run_at",
     "ignore_result": "leave it out, and return None to store no result",
     "kwargs": "pass the arguments to submit_sync",
@@ -178,6 +182,8 @@ def check_names(options: Options) -> None:
     for name, value in options.items():
         if value is None and name in _LARGEST:
             raise TypeError(f"{name}: got None, but there is always a limit: pass up to {_LARGEST[name]}, or omit the option for its default")
+        if name in _OF_DEFINITION:
+            raise TypeError(f"{name} is not an option of a submit: pass it to @taskraft.task, or to @taskraft.django.options")
         if name not in Options.__annotations__:
             advice = f": {_INSTEAD_OF_CELERY[name]}" if name in _INSTEAD_OF_CELERY else ""
             raise TypeError(f"there is no option {name!r}{advice}")

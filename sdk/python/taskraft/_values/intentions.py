@@ -5,6 +5,8 @@ An intention is an exception, such as Snooze or Permanent, that tells the worker
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, TaskraftError, Unwell
 
 Intention = Permanent | CannotRun | Unwell | Snooze | RetryAfter
@@ -18,11 +20,19 @@ def intention_in(error: BaseException | None) -> Intention | None:
 
     If `error` is such an exception, it is returned. Otherwise its group members and causes are searched, and the
     strongest match wins. Returns None if there is no match.
-
-    The search covers any depth. An implicit __context__ is ignored, because the handler has dealt with that exception.
-    The cause of a TaskraftError is ignored too, such as another task's exception behind a TaskDead.
     """
-    found: list[Intention] = []
+    found = [one for one in reachable(error) if isinstance(one, _BY_STRENGTH)]
+    if len(found) == 1:
+        return found[0]
+    return max(found, key=_strength, default=None)
+
+
+def reachable(error: BaseException | None) -> Iterator[BaseException]:
+    """Yields `error`, and its group members and causes at any depth.
+
+    An implicit __context__ is ignored, because the handler has dealt with that exception. The cause of an intention or
+    a TaskraftError is ignored too, such as another task's exception behind a TaskDead.
+    """
     seen: set[int] = set()
     pending = [error]
     while pending:
@@ -30,14 +40,10 @@ def intention_in(error: BaseException | None) -> Intention | None:
         if one is None or id(one) in seen:
             continue
         seen.add(id(one))
-        if isinstance(one, _BY_STRENGTH):
-            found.append(one)
-        elif not isinstance(one, TaskraftError):
+        yield one
+        if not isinstance(one, (*_BY_STRENGTH, TaskraftError)):
             pending.append(one.__cause__)
             pending.extend(reversed(members(one)))
-    if len(found) == 1:
-        return found[0]
-    return max(found, key=_strength, default=None)
 
 
 def members(error: BaseException) -> tuple[BaseException, ...]:

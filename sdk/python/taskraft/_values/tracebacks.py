@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from ..errors import Permanent, TaskFailed, WaitTimeout
 from .intentions import intention_in, members
+from .retry_rule import ruled_permanent
 
 MAX_ERROR = 4 << 10  # the number of bytes of an error text that the masters store
 MAX_EXCEPTIONS = 16  # the maximum number of exceptions in one error text
@@ -56,19 +57,31 @@ def find_final_error(error: BaseException) -> BaseException | None:
     """Finds an error that a workflow cannot fix by retrying: a Permanent, a TaskFailed or a WaitTimeout.
 
     The search covers `error` itself and the members of exception groups. Among the causes, only a Permanent counts.
-    Returns None if there is no such error.
+    An error that the task's definition makes permanent counts too. Returns None if there is no such error.
     """
+    return _find_raised_final_error(error) or find_permanent(error)
+
+
+def _find_raised_final_error(error: BaseException) -> BaseException | None:
+    """Searches as find_final_error does, but without the task's retry rule, which judges a group as a whole."""
     if isinstance(error, (Permanent, TaskFailed, WaitTimeout)):
         return error
-    return next(filter(None, map(find_final_error, members(error))), None) or find_permanent(error)
+    if found := next(filter(None, map(_find_raised_final_error, members(error))), None):
+        return found
+    intention = intention_in(error)
+    return intention if isinstance(intention, Permanent) else None
 
 
 def find_permanent(error: BaseException) -> Permanent | None:
     """Returns the Permanent that rules out a retry after `error`. Returns None if there is no such exception.
 
     The Permanent may be `error` itself, a member of an exception group, or a cause. It counts only if it is the
-    strongest match of `intention_in`.
+    strongest match of `intention_in`. If the running task's definition makes `error` permanent, the result is a new
+    Permanent with the text of `error`.
     """
+    is_ruled_permanent = ruled_permanent.get()
+    if is_ruled_permanent is not None and is_ruled_permanent(error):
+        return Permanent(f"{type(error).__name__}: {text_of(error)}")
     intention = intention_in(error)
     return intention if isinstance(intention, Permanent) else None
 

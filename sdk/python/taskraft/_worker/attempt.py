@@ -167,6 +167,14 @@ class Attempt:
         with self._counting:
             self._task_waits += change
 
+    def _is_ruled_permanent(self, error: BaseException) -> bool:
+        """Reports whether the task's retry_on or no_retry_on makes an error permanent.
+
+        A stop or a suspension takes precedence, because it may have caused the error.
+        """
+        is_suspending = self.steps.park and self.steps.error is None
+        return not (self._stopping or is_suspending) and self.handler.retry_rule.is_permanent(error)
+
     def _oldest_step(self) -> Try | None:
         """Returns the step whose function has been running for longest."""
         return next((Try(*one) for one in self._running_steps.copy().items()), None)

@@ -18,6 +18,7 @@ from .._core.feature import SUPERVISION
 from .._core.sync_bridge import finish
 from .._transport.size_limits import DEFAULT_SIZE, decoded_size, largest
 from .._values.intentions import intention_in
+from .._values.retry_rule import ruled_permanent
 from .._values.tracebacks import headline
 from ..errors import Parked, Permanent, RetryAfter, Snooze, Stopped
 from .activity import Activity
@@ -33,6 +34,7 @@ def run(task: Task[Any, Any], attempt: Attempt) -> Report:
     """Runs a `def` handler, and returns its report. The caller must provide a separate contextvars context."""
     attempt.handler = task
     attempt.enter(task.keys)
+    ruled_permanent.set(attempt._is_ruled_permanent)
     observers, around = layers["observe", False], layers["handle", False]
     outer, chain = Chain(observers, attempt), Chain(around, attempt)
     stop = None
@@ -61,6 +63,7 @@ async def run_async(task: Task[Any, Any], attempt: Attempt) -> Report:
     """Runs an `async def` handler, and returns its report. The caller must provide a separate asyncio task."""
     attempt.handler = task
     attempt.enter(task.keys)
+    ruled_permanent.set(attempt._is_ruled_permanent)
     observers, around = layers["observe", True], layers["handle", True]
     outer, chain = Chain(observers, attempt), Chain(around, attempt)
     stop = None

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from .. import _values as values
 from .._core.durations import duration
 from .._values.intentions import intention_in
-from .._values.tracebacks import MAX_ERROR, cut, describe
+from .._values.tracebacks import MAX_ERROR, cut, describe, is_permanent
 from .._workflow.failed_steps import Try
 from .._workflow.replay_errors import Disagreement
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, Stopped, Unwell
@@ -81,7 +81,7 @@ def _classify(attempt: Attempt, error: BaseException) -> Report:
         return failed(attempt, str(attempt.steps.error), permanent=True, elsewhere=True)
     intention = intention_in(error)
     plain = intention is error
-    if isinstance(intention, Permanent):
+    if is_permanent(error):
         return failed(attempt, describe(error, plain), permanent=True)
     if attempt.steps.failure and not attempt.steps.must_release:
         return parked(attempt)

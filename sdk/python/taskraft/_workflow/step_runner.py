@@ -24,6 +24,7 @@ from .._core.sync_bridge import finish
 from .._transport.background import Threads, in_background, may_block
 from .._transport.size_limits import largest
 from .._values.intentions import intention_in
+from .._values.retry_rule import ruled_permanent
 from .._values.tracebacks import MAX_ERROR, cut, describe, find_permanent, is_permanent, text_of
 from ..errors import CannotRun, Permanent, RetryAfter, Snooze, StepFailed, TaskraftError, Unwell
 from . import admission, cut_off, idle, resources, waits
@@ -68,7 +69,8 @@ class StepPolicy:
     Run a step with `await policy.step(name, function, *args)`. A *try* is one call of the step's function. Failed tries
     are recorded, and do not count as failed attempts of the task. The task is suspended between two tries, unless the
     step is nested in an async step. The function can raise `RetryAfter` to choose the delay, or `Permanent` to prevent
-    further tries. When no try is left, the step raises `StepFailed`, which the handler may catch.
+    further tries. When no try is left, the step raises `StepFailed`, which the handler may catch. The task's `retry_on`
+    and `no_retry_on` do not apply to the tries.
 
     Args:
         max_attempts: The most tries, including the first. The default is 3.
@@ -623,6 +625,7 @@ class _Step:
             with steps.lock:
                 inner.begin_try()
         before = inside.set(self._name)
+        outer_rule = ruled_permanent.set(ruled_permanent.get() if policy is None else None)
         try:
             self._note_running(True)
             with resources.around_step(steps, self._name) as self._find_open_write:
@@ -663,6 +666,7 @@ class _Step:
             self._log_failure(e, earlier + 1, last)
             return await self._record_failure(failure | {"error": self._format_failure(e), "elapsed": self._elapsed}), e
         finally:
+            ruled_permanent.reset(outer_rule)
             inside.reset(before)
             self._note_running(False)
 

@@ -60,8 +60,8 @@ def register(task: DjangoTask) -> None:
     # A pool process finds the handler by importing its module.
     handler.__module__, handler.__name__ = task.func.__module__, task.name
     handler.__qualname__ = task.func.__qualname__
-    process = getattr(task.func, "taskraft_process", False)
-    registry[kind] = Task(handler, kind, process, {"queue": task.queue_name})
+    definition: dict[str, Any] = getattr(task.func, "taskraft_definition", {"process": False})
+    registry[kind] = Task(handler, kind, options={"queue": task.queue_name}, **definition)
 
 
 def discover() -> None:

@@ -7,19 +7,28 @@ from collections.abc import Callable, Mapping
 from typing import Any, TypeVar, Unpack, cast
 
 from .._tasks.call import Options, check_names, normalized
+from .._values.retry_rule import ErrorClasses, RetryRule
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 _DJANGO_OPTION_NAMES = {"queue": "queue_name", "priority": "priority", "run_at": "run_after", "delay": "run_after"}
 
 
-def options(*, process: bool = False, **options: Unpack[Options]) -> Callable[[F], F]:
+def options(
+    *,
+    process: bool = False,
+    retry_on: ErrorClasses | None = None,
+    no_retry_on: ErrorClasses | None = None,
+    **options: Unpack[Options],
+) -> Callable[[F], F]:
     """Returns a decorator that sets Taskraft's options on a Django task. Put the decorator below Django's `@task`.
 
     Other backends ignore the options, so the task stays portable.
 
     Args:
         process: Whether the task runs in a pool process instead of a thread. The default is `False`.
+        retry_on: The only exception classes that are retried, as in `taskraft.task`. By default, all are retried.
+        no_retry_on: The exception classes that are never retried, as in `taskraft.task`. By default, there are none.
         **options: Task options, such as `max_attempts` or `timeout`. Instead of `queue`, `priority`, `run_at` and
             `delay`, use Django's `queue_name`, `priority` and `run_after`.
 
@@ -50,13 +59,14 @@ def options(*, process: bool = False, **options: Unpack[Options]) -> Callable[[F
         ```
     """
     check_options(options)
+    definition = {"process": process, "retry_rule": RetryRule(retry_on, no_retry_on)}
 
     def decorate(function: F) -> F:
         if not inspect.isfunction(function):
             raise TypeError("@taskraft.django.options goes below @task")
         if process and inspect.iscoroutinefunction(function):
             raise TypeError(f"{function.__name__}: an async task cannot run in a process")
-        vars(function).update(taskraft_options=normalized(options), taskraft_process=process)
+        vars(function).update(taskraft_options=normalized(options), taskraft_definition=definition)
         return cast(F, function)
 
     return decorate

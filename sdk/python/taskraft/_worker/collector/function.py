@@ -25,7 +25,7 @@ _threads = Threads("taskraft-collector", 4096)
 class SharedCallFailed(TaskraftError, RuntimeError):
     """Keeps one bad item from permanently failing all tasks of a collector's call.
 
-    This error wraps a Permanent that a call with several items has raised. The worker ignores the cause of a
+    This error wraps a permanent error that a call with several items has raised. The worker ignores the cause of a
     TaskraftError, so the items' tasks can be retried.
     """
 
@@ -59,7 +59,7 @@ class Function:
         except asyncio.CancelledError:
             raise
         except BaseException as e:  # includes SystemExit, which would stop the event loop for all handlers
-            return [_shared_error(e, count)] * count
+            return [_shared_error(e, count, attempts)] * count
 
     async def _call_on_thread(self, values: list[Any], attempts: list[Attempt]) -> Any:
         link = next((attempt.link for attempt in attempts if attempt.link is not None), None)
@@ -117,12 +117,12 @@ def _outcomes(returned: Any, count: int) -> list[Any]:
     return [as_failure(outcome) if isinstance(outcome, BaseException) else outcome for outcome in outcomes]
 
 
-def _shared_error(error: BaseException, count: int) -> Exception:
+def _shared_error(error: BaseException, count: int, attempts: list[Attempt]) -> Exception:
     """Returns the error that every item of a call receives if the function has raised.
 
     With several items, the error is never permanent, because any one item may have caused it.
     """
-    if count > 1 and is_permanent(error):
+    if count > 1 and (is_permanent(error) or any(attempt._is_ruled_permanent(error) for attempt in attempts)):
         return _caused_by(error, f"a call with several items failed: {headline(error)}", SharedCallFailed)
     return as_failure(error)
 
