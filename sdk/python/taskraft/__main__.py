@@ -67,6 +67,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="take tasks of this queue only; may be given several times",
     )
     parser.add_argument(
+        "--queue-slots",
+        type=_queue_slots,
+        action="append",
+        default=[],
+        metavar="QUEUE=N",
+        help="the most slots that this queue's tasks may occupy, such as video=2; may be given several times",
+    )
+    parser.add_argument(
         "--id", default="", help="the worker's name (default: host and a random part)"
     )
     parser.add_argument(
@@ -152,6 +160,7 @@ def make_worker(args: argparse.Namespace, setup_modules: Sequence[str] = ()) -> 
     return Worker(
         slots=args.slots,
         queues=dict(args.queue),
+        queue_slots=dict(args.queue_slots),
         id=args.id,
         app=args.app,
         labels=dict(args.label),
@@ -176,6 +185,13 @@ def _queue(text: str) -> tuple[str, int]:
     if not name or (equals and not (weight.isdecimal() and int(weight) > 0)):
         raise argparse.ArgumentTypeError(f"got {text!r}, want QUEUE or QUEUE=WEIGHT: mail=3")
     return name, int(weight or 1)
+
+
+def _queue_slots(text: str) -> tuple[str, int]:
+    name, _, slots = text.partition("=")
+    if not name or not slots.isdecimal():
+        raise argparse.ArgumentTypeError(f"got {text!r}, want QUEUE=N: video=2")
+    return name, int(slots)
 
 
 def _label(text: str) -> tuple[str, str]:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator, Mapping
 from typing import Any, Literal, NamedTuple, TypedDict, Unpack
 
-from .._core.convert import to_dict, to_json, to_text
-from .._core.durations import Duration, Time, backoff, duration, rfc3339
+from .._core.convert import simplify, to_dict, to_json, to_text
+from .._core.durations import Duration, Time, backoff, duration, parse, rfc3339
 from .._core.notices import log_warnings
 from .._core.sync_bridge import blocking, blocking_iterator
 from .._transport.pages import listed, query, segment
@@ -14,9 +15,13 @@ from ..records import KindReport, QueueRecord, SweepRecord
 from .base import Calls
 from .tasks import to_sweep_record
 
+_RATE = re.compile(r"\s*([0-9]+)\s*(?:/|(?i:per)\s)\s*(.*[A-Za-z])\s*")  # the period must end in a unit
+
 
 class Rate(NamedTuple):
-    """A rate limit for the attempts of a queue, such as `Rate(100, period=60)`.
+    """A rate limit for the attempts of a queue or a kind, such as `Rate(100, period=60)`.
+
+    Text such as `"100/min"` or `"5/2h"` is accepted wherever a `Rate` is.
 
     Attributes:
         tokens: The number of attempts that may start in each period.
@@ -27,6 +32,26 @@ class Rate(NamedTuple):
     tokens: int
     period: Duration = 1.0
     burst: int = 1
+
+
+def to_rate(value: Any, name: str) -> Rate:
+    """Converts a tuple, or text in the syntax of `taskraft queue set --rate`, to a Rate."""
+    value = simplify(value)
+    if isinstance(value, tuple):
+        return Rate(*value)
+    wrong = f'{name}: got {value!r:.120}, want a Rate, such as Rate(100, period=60), or text such as "100/min" and "5/2h"'
+    if not isinstance(value, str):
+        raise TypeError(wrong)
+    match = _RATE.fullmatch(value)
+    period = match and parse(match[2] if match[2][0].isdigit() else f"1{match[2]}")
+    if not match or not period:
+        raise ValueError(wrong)
+    return Rate(int(match[1]), period)
+
+
+def rate_json(rate: Rate, name: str) -> dict[str, Any]:
+    """Returns a rate in the API's JSON."""
+    return {"tokens": rate.tokens, "period": duration(rate.period, f"the period of {name}"), "burst": rate.burst}
 
 
 class QueueOptions(TypedDict, total=False):
@@ -52,8 +77,8 @@ class QueueOptions(TypedDict, total=False):
     archive_payloads: bool | None
     max_running: int | None
     max_running_per_key: int | None
-    rate: Rate | None
-    rate_per_key: Rate | None
+    rate: Rate | str | None
+    rate_per_key: Rate | str | None
     ageing: Duration | None
     max_tasks: int | None
     max_bytes: int | None
@@ -72,10 +97,7 @@ def _encode_setting(name: str, value: Any) -> Any:
     if name == "backoff":
         return backoff(value)
     if name in ("rate", "rate_per_key"):
-        if not isinstance(value, tuple):
-            raise TypeError(f"{name}: got {value!r}, want a Rate, such as Rate(100, period=60)")
-        rate = Rate(*value)
-        return {"tokens": rate.tokens, "period": duration(rate.period, f"the period of {name}"), "burst": rate.burst}
+        return rate_json(to_rate(value, name), name)
     if name == "ordered" and isinstance(value, bool):
         return "on" if value else "off"
     return to_json(to_dict(value, name) if name in ("weights", "key_limits") else value, name)

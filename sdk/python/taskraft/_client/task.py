@@ -11,6 +11,7 @@ from types import UnionType
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, Unpack, cast, overload
 
 from .. import _values as values
+from .._admin.queues import Rate
 from .._core.convert import to_text
 from .._core.unawaited import sent_if_unawaited
 from .._tasks import keyring
@@ -24,6 +25,7 @@ from .._workflow.unstarted import must_be_awaited
 from ..errors import RetryAfter
 from . import frameworks
 from .client import client
+from .limits import kind_limit
 
 if TYPE_CHECKING:
     from ..sealed import Keys
@@ -71,6 +73,7 @@ class Task(Generic[P, R]):
         options: Options,
         keys: Keys | None = None,
         retry_rule: RetryRule | None = None,
+        limit: dict[str, Any] | None = None,
     ) -> None:
         check_names(options)
         functools.update_wrapper(self, function)
@@ -80,6 +83,7 @@ class Task(Generic[P, R]):
         self.options = normalized(options)
         self.keys = keys
         self.retry_rule = retry_rule or RetryRule()
+        self.limit = limit or {}  # as kind_limit returns it
         self._declared = frozenset(options)
         self._signature = Signature(function)
 
@@ -248,6 +252,9 @@ def task(
     kind: str = "",
     process: bool = False,
     keys: Keys | None = None,
+    max_running: int | None = None,
+    rate: str | Rate | None = None,
+    burst: int | None = None,
     retry_on: ErrorClasses | None = None,
     no_retry_on: ErrorClasses | None = None,
     **options: Unpack[Options],
@@ -262,6 +269,9 @@ def task(
     kind: str = "",
     process: bool = False,
     keys: Keys | None = None,
+    max_running: int | None = None,
+    rate: str | Rate | None = None,
+    burst: int | None = None,
     retry_on: ErrorClasses | None = None,
     no_retry_on: ErrorClasses | None = None,
     **options: Any,
@@ -273,6 +283,11 @@ def task(
     payloads and results: see taskraft.sealed.
 
     Args:
+        max_running: The concurrency limit: the most tasks of this kind that run at the same time across all workers,
+            from 1 to 1,000,000. It needs feature level 8. By default, there is no limit.
+        rate: The rate limit for starting attempts of this kind across all workers, such as `"10/s"`, `"100/min"`,
+            `"5/2h"` or a `Rate`. It needs feature level 8. By default, there is no limit.
+        burst: The most attempts that `rate` lets start together after an idle period. The default is 1.
         retry_on: An exception class, or a sequence of them. Only these errors are retried, and any other error makes
             the task DEAD immediately. A class also matches a cause or a member of an exception group. Errors such as
             `RetryAfter`, timeouts, crashes and Taskraft's transient errors, such as `NoMaster`, keep their effect. By
@@ -283,15 +298,16 @@ def task(
 
     Raises:
         TypeError: If an option is unknown or has the wrong type.
-        ValueError: If another function has the same kind.
+        ValueError: If a limit is out of range, `burst` lacks a `rate`, or another function has the same kind.
     """
     retry_rule = RetryRule(retry_on, no_retry_on)
+    limit = kind_limit(max_running, rate, burst)
 
     def decorate(function: Callable[..., Any]) -> Task[Any, Any]:
         if not callable(function):
             raise TypeError(f"function: got {function!r:.120}, want a function. Pass a name as @taskraft.task(kind=…)")
         new: Task[Any, Any] = Task(
-            function, to_text(kind or function.__name__, "kind"), process, cast(Options, options), keys, retry_rule
+            function, to_text(kind or function.__name__, "kind"), process, cast(Options, options), keys, retry_rule, limit
         )
         there = registry.get(new.kind)
         if there is not None and _place(there.function) != _place(function):

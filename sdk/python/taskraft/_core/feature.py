@@ -14,6 +14,8 @@ CHOSEN_STEPS: Final = 8  # a retry with a new payload specifies which recorded s
 # From this level, a handler can submit a task with its own unique key. The new task, called the successor, follows the
 # handler's task.
 SUCCESSORS: Final = 8
+WORKER_LIMITS: Final = 8  # a worker announces the limits of its kinds, and its slots for each queue
+REQUEST_ID_LOOKUP: Final = 8  # a task can be found by its request id
 
 
 def lacks(feature: str, level: int) -> str:

@@ -154,7 +154,7 @@ _LISTS = {"after", "after_items", "on_success", "on_dead"}
 _LARGEST = {"timeout": '"30d"', "max_attempts": "100", "retain": '"365d"'}
 
 # These options describe a task's handler, so a submit cannot set them.
-_OF_DEFINITION = {"retry_on", "no_retry_on"}
+_OF_DEFINITION = {"max_running", "rate", "burst", "retry_on", "no_retry_on"}
 
 _INSTEAD_OF_CELERY = {
     "acks_late": "a task is always acknowledged after its handler",
@@ -170,7 +170,7 @@ _INSTEAD_OF_CELERY = {
     "max_retries": "use max_attempts, which also counts the first attempt",
     "name": "use kind in @taskraft.task",
     "pydantic": "annotating a parameter with the model is enough",
-    "rate_limit": "set the rate of the queue",
+    "rate_limit": "use rate in @taskraft.task",
     "retry_backoff": "use backoff",
     "soft_time_limit": "use timeout",
     "time_limit": "use timeout",

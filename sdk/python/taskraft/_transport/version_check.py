@@ -80,3 +80,10 @@ def cluster_level(status: dict[str, Any]) -> int:
     if level < FLOOR and status.get("serving"):
         raise TooOld(f"the cluster is at feature level {level}, and this SDK needs level {FLOOR}: run taskraft cluster finalize")
     return level
+
+
+def is_level_current(status: dict[str, Any]) -> bool:
+    """Reports whether a master's status shows the cluster's present feature level, and not one from earlier in the log."""
+    has_leader = bool(status.get("leader", {}).get("name"))
+    is_caught_up = int(status.get("applied_index", 0)) >= int(status.get("commit_index", 0)) > 0
+    return bool(status.get("serving")) or (status.get("role") == "follower" and has_leader and is_caught_up)

@@ -12,9 +12,10 @@ from urllib.parse import quote
 
 from .._client.task import Task
 from .._core.durations import seconds
-from .._core.feature import COMPENSATIONS, DECLARATIONS, FLOOR, SUPERVISION
+from .._core.feature import COMPENSATIONS, DECLARATIONS, FLOOR, SUPERVISION, WORKER_LIMITS, lacks
 from .._transport.masters import ANSWER_TIME, Masters
 from .._transport.numbers import unique_hex
+from .._transport.version_check import STATUS_PATH, TooOld, is_level_current
 from .._transport.wire import Interrupt
 from ..errors import NoMaster, TaskraftError
 
@@ -22,6 +23,7 @@ log = logging.getLogger("taskraft")
 
 MAX_REPORTS = 4096  # in one request
 MAX_BYTES = 600 << 10  # of results or output in one request, whose limit is 1 MiB
+_LEVEL_RECHECK_DELAY = 0.25  # seconds before a master that is catching up is asked again
 
 
 class Identity:
@@ -36,12 +38,16 @@ class Identity:
         labels: Mapping[str, str] | None = None,
         exit_when_done: bool = False,
         has: Mapping[str, int | str] | None = None,
+        queue_slots: Mapping[str, int] | None = None,
     ) -> None:
         self.boot = unique_hex(16)
         self.id = id or f"{_host()}-{self.boot[:8]}"
         self.generated = not id  # the user has given no id
         self.tasks = dict(tasks)
         self.queues = dict(queues) or queues_of(tasks)
+        self._queue_slots = {q: {"slots": slots} for q, slots in (queue_slots or {}).items() if q in self.queues}
+        self._limits = [{"kind": kind, **task.limit} for kind, task in sorted(self.tasks.items()) if task.limit]
+        self._are_limits_supported = False
         self.labels = dict(labels or {})
         self.has = dict(has or {})
         self.exit_when_done = exit_when_done
@@ -62,14 +68,32 @@ class Identity:
         if self.generated:
             self.id = f"{_host()}-{self.boot[:8]}"
 
+    def check_limits(self, interrupt: Interrupt | None = None) -> None:
+        """Ensures that the masters will enforce the worker's limits. Call it before each request for tasks.
+
+        Raises TooOld if the cluster's feature level is too low, and NoMaster if that level is not known yet.
+        """
+        if self._are_limits_supported or not (self._limits or self._queue_slots):
+            return
+        status = self.masters.call("GET", STATUS_PATH, patience=3.0, interrupt=interrupt).json()
+        if status.get("feature_level", 0) < WORKER_LIMITS:
+            feature = f"max_running or rate of task {self._limits[0]['kind']}" if self._limits else "queue_slots"
+            if is_level_current(status):
+                raise TooOld(lacks(feature, WORKER_LIMITS))
+            time.sleep(_LEVEL_RECHECK_DELAY)
+            raise NoMaster(f"{feature} needs feature level {WORKER_LIMITS}, and the master does not know the cluster's level yet")
+        self._are_limits_supported = True
+
     def hello(self, allows: Callable[[int], bool]) -> dict[str, Any]:
         """Returns what each request for tasks says of the worker. allows reports whether the cluster has a feature level."""
         hello: dict[str, Any] = {
-            "queues": [{"queue": q, "weight": w} for q, w in self.queues.items()],
+            "queues": [{"queue": q, "weight": w, **self._queue_slots.get(q, {})} for q, w in self.queues.items()],
             "kinds": sorted(self.tasks),
             "labels": self.labels,
             "steps": True,
         }
+        if self._limits:
+            hello["limits"] = self._limits
         self.level = self.usable_level(allows)
         if self.level >= SUPERVISION:
             hello["supervises"] = True

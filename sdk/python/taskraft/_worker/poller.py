@@ -171,6 +171,14 @@ class Poller(SupervisedThread):
         if self._full or most == 0:
             self._full = not self._table.wait_free(0.25)
             return True
+        try:
+            self._me.check_limits(self._interrupt)
+        except NoMaster as e:
+            self._me.silence(e)
+            return True
+        except Refused as e:
+            self._after(e)
+            return True
         self._seq += 1
         self._epoch = self._heart.standby.epoch
         # A request that waits keeps the session alive, also that of a machine which is gone.

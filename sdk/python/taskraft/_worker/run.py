@@ -17,12 +17,14 @@ from typing import Any
 
 from .._client import frameworks
 from .._client.client import Client, client
+from .._client.limits import to_count
 from .._client.task import Task, registry
 from .._core.convert import to_dict, to_json, to_list, to_number, to_text, to_worker_labels
 from .._core.durations import Duration, to_seconds
 from .._core.per_process import this_process
 from .._handler import hooks
 from .._transport.background import Threads, in_background, serve_handlers
+from .._transport.version_check import TooOld
 from .._workflow.context import process_handlers
 from ..errors import HandlerStuck, TaskraftError
 from . import logs
@@ -66,6 +68,10 @@ class Worker:
     replay; 0 keeps none. max_kept_bytes limits the total size of their payloads, histories and
     buffered output.
 
+    queue_slots, such as {"video": 2}, is the most slots that the tasks of a queue may occupy in this
+    worker. Below feature level 8, a worker with queue_slots, or with a task that has max_running or
+    rate, takes no tasks and raises Refused.
+
     health_addr, such as ":8080", serves /livez and /readyz. With exit_when_stuck, the worker shuts
     down and raises HandlerStuck once a handler has not returned that long after it was told to stop.
 
@@ -99,6 +105,7 @@ class Worker:
         health_addr: str = "",
         exit_when_stuck: Duration | None = None,
         app: str = "",
+        queue_slots: Mapping[str, int] | None = None,
     ) -> None:
         self._app = to_text(app or "", "app")
         self._declarer: Declarer | None = None
@@ -136,6 +143,7 @@ class Worker:
             raise ValueError(f"slots: got {slots}, want 1 to 4096")
         self._client = client
         self._queues: dict[str, int] = to_json(to_dict(queues or {}, "queues"), "queues")
+        self._queue_slots = _to_queue_slots(queue_slots, self._queues or queues_of(self._tasks))
         self._given_id = to_text(id or "", "id")
         self._labels = to_worker_labels(labels, "labels")
         self._links: list[Link] = []
@@ -187,7 +195,9 @@ class Worker:
             self._health_server, self._stuck_error = None, None
 
     def start(self) -> None:
-        """Begins to take tasks, on threads of its own. It raises if a declared schedule is invalid or not permitted."""
+        """Begins to take tasks, on threads of its own. It raises if a declared schedule is invalid or not permitted,
+        or if the cluster is too old for the worker's limits.
+        """
         self._forget_parent()
         if self._runs:
             raise RuntimeError("the worker runs already")
@@ -219,7 +229,13 @@ class Worker:
                 self._labels,
                 self._exit_when_done,
                 self._has,
+                self._queue_slots,
             )
+            try:
+                me.check_limits()
+            except TaskraftError as e:
+                if isinstance(e, TooOld):  # after any other error, the poller checks again
+                    raise
             id, me.generated = me.id, not self._given_id
             me.check_queue = functools.partial(self._of.check_following, me.cluster)
             kept_limits = KeptLimits(self._max_kept // len(places), self._max_kept_bytes // len(places))
@@ -583,6 +599,17 @@ class Worker:
                 return
             log.error("worker %s takes no more tasks: %s", self.id, error, exc_info=error)
         self._asked.set()
+
+
+def _to_queue_slots(given: Mapping[str, int] | None, served: Mapping[str, int]) -> dict[str, int]:
+    """Validates a worker's queue_slots against the queues that it serves."""
+    found = {}
+    for name, slots in to_dict(given or {}, "queue_slots").items():
+        queue = to_text(name, "queue_slots")
+        if queue not in served:
+            raise ValueError(f"queue_slots: the worker does not serve queue {queue!r}: want one of {', '.join(served)}")
+        found[queue] = to_count(slots, f"queue_slots of {queue}", 4096)
+    return found
 
 
 def _each(links: list[Link], act: Callable[[Link], None]) -> None:

@@ -105,6 +105,7 @@ class Session:
         return message
 
     async def _connect(self) -> None:
+        self._me.check_limits(self.interrupt)
         await self._open()
         self._slots = stuck, withheld = self._present_slots(0.0)
         hello = self._me.hello(self._requests.allows)

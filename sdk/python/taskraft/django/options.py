@@ -6,6 +6,8 @@ import inspect
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar, Unpack, cast
 
+from .._admin.queues import Rate
+from .._client.limits import kind_limit
 from .._tasks.call import Options, check_names, normalized
 from .._values.retry_rule import ErrorClasses, RetryRule
 
@@ -17,6 +19,9 @@ _DJANGO_OPTION_NAMES = {"queue": "queue_name", "priority": "priority", "run_at":
 def options(
     *,
     process: bool = False,
+    max_running: int | None = None,
+    rate: str | Rate | None = None,
+    burst: int | None = None,
     retry_on: ErrorClasses | None = None,
     no_retry_on: ErrorClasses | None = None,
     **options: Unpack[Options],
@@ -27,6 +32,9 @@ def options(
 
     Args:
         process: Whether the task runs in a pool process instead of a thread. The default is `False`.
+        max_running: The concurrency limit across all workers, as in `taskraft.task`. By default, there is no limit.
+        rate: The rate limit across all workers, such as `"10/s"`, as in `taskraft.task`. By default, there is no limit.
+        burst: The most attempts that `rate` lets start together. The default is 1.
         retry_on: The only exception classes that are retried, as in `taskraft.task`. By default, all are retried.
         no_retry_on: The exception classes that are never retried, as in `taskraft.task`. By default, there are none.
         **options: Task options, such as `max_attempts` or `timeout`. Instead of `queue`, `priority`, `run_at` and
@@ -35,6 +43,7 @@ def options(
     Raises:
         TypeError: If an option is unknown or has a Django equivalent, if the decorator is above `@task`, or if
             `process` is set for an async function.
+        ValueError: If a limit is out of range, or `burst` lacks a `rate`.
 
     Example:
         ```python
@@ -59,7 +68,7 @@ def options(
         ```
     """
     check_options(options)
-    definition = {"process": process, "retry_rule": RetryRule(retry_on, no_retry_on)}
+    definition = {"process": process, "retry_rule": RetryRule(retry_on, no_retry_on), "limit": kind_limit(max_running, rate, burst)}
 
     def decorate(function: F) -> F:
         if not inspect.isfunction(function):
