@@ -356,7 +356,8 @@ def run_last_retries(size, *rounds):
 
     async def main():
         collect = Collector(insert, size=size, wait="1h")
-        current.set(types.SimpleNamespace(failures=2, is_last=True, deadline=math.inf, link=None, inline=True, check=lambda: None))
+        methods = {"check": lambda: None, "_is_ruled_permanent": lambda error: False}
+        current.set(types.SimpleNamespace(failures=2, is_last=True, deadline=math.inf, link=None, inline=True, **methods))
         return [[type(one) for one in await asyncio.gather(*map(collect, items), return_exceptions=True)] for items in rounds]
 
     return calls, asyncio.run(main())
