@@ -89,6 +89,13 @@ def test_golden_bytes(
     assert opened == (data, content_type)
 
 
+def test_a_name_opens_a_result_of_another_queue(_taskraft_process: Master) -> None:
+    client = _taskraft_process.client
+    client.submit_sync(whisper.using(queue="other", request_id="note").call("secret"))
+    taskraft.Worker(whisper, queues={"other": 1}, client=client, exit_when_done=True).run()
+    assert client.by_request_id_sync("note", whisper).result_sync() == "secret!"
+
+
 def test_masters_see_nothing(taskraft_master: Master) -> None:
     task = whisper.submit_sync("secret")
     assert task.result_sync() == "secret!"

@@ -7,15 +7,16 @@ import dataclasses
 import datetime
 import functools
 import threading
+import uuid
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from types import UnionType
-from typing import Any, TypeVar
+from typing import Any, TypeVar, overload
 
 from .._admin import Management
 from .._core import timeouts
 from .._core.convert import to_scalar, to_text
 from .._core.durations import Duration, Time, duration, to_seconds
-from .._core.feature import SUCCESSORS, lacks
+from .._core.feature import REQUEST_ID_LOOKUP, SUCCESSORS, lacks
 from .._core.notices import log_submit_warnings, warn_once
 from .._core.per_process import PerProcess
 from .._core.sync_bridge import block, blocking, blocking_iterator
@@ -35,11 +36,13 @@ from .._transport import batch_submit
 from .._transport import submit_batcher as submits
 from .._transport.masters import Masters, encode
 from .._transport.numbers import unique_hex
+from .._transport.pages import query
 from .._transport.settings import Settings
 from .._transport.size_limits import DEFAULT_SIZE, check_inline
+from .._transport.version_check import TooOld
 from .._workflow.context import find_handler, of_attempt
 from .._workflow.protocols import Sealing
-from ..errors import TaskraftError
+from ..errors import Refused, TaskraftError
 from ..records import ScheduleRecord
 from . import bulk
 from .clusters import Clusters
@@ -399,6 +402,104 @@ class Client(Management):
         check_definition(of, "of")
         scope = KeyScope.of(queue, kind or (of.kind if of else ""))
         return KeyedTask(functools.partial(self._recipient, of.keys if of else None, unique_key=to_scalar(unique_key), scope=scope))
+
+    @overload
+    async def by_request_id(
+        self, name: str | uuid.UUID, of: None = None, *, queue: str = "", kind: str = "", timeout: Duration | None = None
+    ) -> Submitted[Any]: ...
+
+    @overload
+    async def by_request_id(
+        self, name: str | uuid.UUID, of: TaskDefinition[R], *, queue: str = "", kind: str = "", timeout: Duration | None = None
+    ) -> Submitted[R]: ...
+
+    async def by_request_id(
+        self, name: str | uuid.UUID, of: TaskDefinition[Any] | None = None, *, queue: str = "", kind: str = "",
+        timeout: Duration | None = None,
+    ) -> Submitted[Any]:
+        """Returns a handle for the newest task that was submitted with a `request_id`, in any state.
+
+        The lookup also finds archived tasks, and needs feature level 8. With several clusters, it searches the clusters
+        of `queue`, or else all clusters.
+
+        Args:
+            name: The task's `request_id`.
+            of: The task's decorated function. It limits the search to its kind, and decrypts and decodes the result.
+                By default, the result is plain JSON.
+            queue: The queue to search. By default, all queues are searched.
+            kind: The kind to search. The default is the kind of `of`, or else all kinds.
+            timeout: The time limit for the call, in seconds or as a `timedelta`. The default, `None`, sets no limit of
+                its own.
+
+        Raises:
+            Refused: With the reason `TASK_NOT_FOUND` if no task has the name, and `KEY_AMBIGUOUS` if tasks of several
+                queues or kinds have it.
+            ValueError: If `name` is empty.
+
+        Example:
+            ```python
+            import uuid
+
+            import taskraft
+            import taskraft.testing
+
+            @taskraft.task
+            def export(rows: int) -> str:
+                return f"{rows} rows"
+
+            name = uuid.uuid4()  # store it with your own data
+            with taskraft.testing.inline():
+                export.using(request_id=name).submit_sync(3)
+                print(taskraft.client().by_request_id_sync(name, export).result_sync())
+            ```
+        """
+        if not name:
+            raise ValueError(f"name: got {name!r}, want a request_id")
+        check_definition(of, "of")
+        name, scope = to_text(name, "name"), KeyScope.of(queue, kind or (of.kind if of else ""))
+        with timeouts.timeout(timeout):
+            found = await self._find_by_request_id(name, scope, of)
+        if not found:
+            raise Refused(404, {"reason": "TASK_NOT_FOUND", "detail": f"no task has the request id {name!r}"})
+        if len(found) > 1:
+            detail = f"several tasks have the request id {name!r}, so name a queue, a kind or a cluster"
+            raise Refused(409, {"reason": "KEY_AMBIGUOUS", "detail": detail})
+        return found[0]
+
+    @overload
+    def by_request_id_sync(
+        self, name: str | uuid.UUID, of: None = None, *, queue: str = "", kind: str = "", timeout: Duration | None = None
+    ) -> Submitted[Any]: ...
+
+    @overload
+    def by_request_id_sync(
+        self, name: str | uuid.UUID, of: TaskDefinition[R], *, queue: str = "", kind: str = "", timeout: Duration | None = None
+    ) -> Submitted[R]: ...
+
+    def by_request_id_sync(
+        self, name: str | uuid.UUID, of: TaskDefinition[Any] | None = None, *, queue: str = "", kind: str = "",
+        timeout: Duration | None = None,
+    ) -> Submitted[Any]:
+        """Returns a handle for the newest task that was submitted with a `request_id`: see by_request_id."""
+        return block(self.by_request_id(name, of, queue=queue, kind=kind, timeout=timeout))
+
+    async def _find_by_request_id(self, name: str, scope: KeyScope, of: TaskDefinition[Any] | None) -> list[Submitted[Any]]:
+        """Returns the newest matching task of each cluster that has one."""
+        path = f"/v1/tasks:find?{query(request_id=name, queue=scope.queue, kind=scope.kind)}"
+        clusters = [masters for masters, _ in self.for_queues({scope.queue: 1})] if scope.queue else map(self._at, self._names)
+        found: list[Submitted[Any]] = []
+        for masters in clusters:
+            try:
+                record = await masters.read(path)
+            except Refused as e:
+                if e.reason == "MALFORMED_REQUEST" and '"request_id"' in e.detail:
+                    raise TooOld(lacks("by_request_id", REQUEST_ID_LOOKUP)) from None
+                if e.reason != "TASK_NOT_FOUND":
+                    raise
+            else:
+                queue = record.get("spec", {}).get("queue", "")  # a sealed result is bound to its queue
+                found.append(Submitted(masters, int(record["id"]), of.result_reader(queue) if of else None))
+        return found
 
     async def value(
         self, task_id: int, name: str, want: type[V] | UnionType = PLAIN, *, timeout: Duration | None = None

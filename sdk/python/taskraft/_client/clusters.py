@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .._core.textfile import decode_text
+from .._tasks.call import CALLBACKS
 from .._transport.settings import Settings
 
 if TYPE_CHECKING:
@@ -56,8 +57,8 @@ class Clusters:
                 if at != home:
                     text = f"{parent!r} is in cluster {at}"
                     raise ValueError(f"{text}, and what waits for it in {home}")
-            options = call.options
-            for later in (*options.get("on_success", ()), *options.get("on_dead", ())):
+            options: Mapping[str, Any] = call.options
+            for later in (one for name in CALLBACKS for one in options.get(name) or ()):
                 self.check_following(home, _queue(later.options))
         for call in following:
             self.check_following(home, _queue(call.options))

@@ -131,9 +131,9 @@ class Task(Generic[P, R]):
         call = Call(self.kind, payload, self.options, self._read_result, content_type, declared=self._declared)
         return call if self.keys is None else self.keys.seal(call)
 
-    def result_reader(self) -> Callable[[Any], R] | None:
-        """Returns how a result of this task is decrypted and decoded."""
-        call = Call(self.kind, b"", self.options, self._read_result)
+    def result_reader(self, queue: str = "") -> Callable[[Any], R] | None:
+        """Returns how a result of this task is decrypted and decoded. queue replaces the task's own queue."""
+        call = Call(self.kind, b"", {"queue": queue} if queue else self.options, self._read_result)
         return (call if self.keys is None else self.keys.seal(call)).read
 
     def _is_exact(self, arguments: dict[str, Any]) -> bool:

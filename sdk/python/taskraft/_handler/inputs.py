@@ -32,7 +32,8 @@ class Input[R]:
         queue: The name of the task's queue.
         kind: The kind of the task.
         error: The error of the task's last attempt.
-        reason: The reason why the task is `DEAD` or `CANCELLED`.
+        reason: The reason why the task is `DEAD` or `CANCELLED`, such as `"expired"` or `"replaced"`.
+        request_id: The `request_id` with which the task was submitted, or `""`.
     """
 
     def __init__(self, record: Json, task: Task[Any, R] | None, keys: Sealing | None) -> None:
@@ -43,6 +44,7 @@ class Input[R]:
         self.kind: str = record.get("kind", "")
         self.error: str = record.get("error", "")
         self.reason: str = record.get("reason", "")
+        self.request_id: str = record.get("request_id", "")
         self._record, self._task, self._keys = record, task, keys
 
     def __repr__(self) -> str:
@@ -106,7 +108,7 @@ async def inputs(task: Task[Any, Any] | None = None) -> AsyncIterator[Input[Any]
     """Yields the tasks that preceded the running task, in the order of their IDs. Call this function in a handler.
 
     The inputs are the running task's dependencies. For a callback, they are the task, or the tasks of the batch, that
-    triggered the callback.
+    triggered the callback. An input that has not succeeded is yielded like any other, and only its `result()` raises.
 
     Args:
         task: A task definition. If it is set, only inputs of that kind and unavailable inputs are yielded, and their

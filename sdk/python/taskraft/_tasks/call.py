@@ -148,7 +148,9 @@ _DURATIONS = {"delay", "timeout", "expires_in", "retain", "at_latest", "deadline
 
 _NAMES_AND_KEYS = {"queue", "request_id", "unique_key", "concurrency_key"}
 _MAPPINGS = {"labels", "require", "needs"}
-_LISTS = {"after", "after_items", "on_success", "on_dead"}
+# The options that list callbacks, with the final states in which a task submits them.
+CALLBACKS = {"on_success": ("SUCCEEDED",), "on_dead": ("DEAD",), "follow_up": ("SUCCEEDED", "DEAD", "CANCELLED")}
+_LISTS = {"after", "after_items", *CALLBACKS}
 
 # None would read as "no limit" for these options, which always have one.
 _LARGEST = {"timeout": '"30d"', "max_attempts": "100", "retain": '"365d"'}
@@ -239,7 +241,7 @@ def _write(name: str, value: Any) -> Any:
         return rfc3339(value, name)
     if name == "backoff":
         return backoff(value)
-    if name in ("on_success", "on_dead"):
+    if name in CALLBACKS:
         return callback_specs(value, name)
     if name == "after":
         return [str(to_scalar(getattr(task, "id", task))) for task in to_list(value, name)]

@@ -10,6 +10,7 @@ from typing import Any
 from .._core.durations import seconds
 from .._transport.size_limits import decoded_size, largest
 from ..errors import Refused
+from .call import CALLBACKS
 
 # BEGIN GENERATED from task.proto by make generate.
 _INTEGERS = {
@@ -33,7 +34,7 @@ _TEXTS = {
     "unique_key": 128,
 }
 # END GENERATED
-_NOT_IN_CALLBACKS = ("request_id", "unique_key", "after", "after_items", "on_success", "on_dead")
+_NOT_IN_CALLBACKS = ("request_id", "unique_key", "after", "after_items", *CALLBACKS)
 
 
 def check_spec(spec: dict[str, Any], max_payload: int, is_callback: bool = False) -> None:
@@ -66,7 +67,7 @@ def _violations(spec: dict[str, Any], max_payload: int, is_callback: bool) -> It
         yield "unique_until", "given without a unique_key"
     if limit := limit_before_start(spec):
         yield limit, "the task would never run: want more than the time until its start, because both count from the submit"
-    for name in ("on_success", "on_dead"):
+    for name in CALLBACKS:
         for i, callback in enumerate(spec.get(name, ())):
             found = [(key, "not allowed in a callback") for key in _NOT_IN_CALLBACKS if callback.get(key)]
             for field, why in [*found, *_violations(callback, max_payload, is_callback=True)]:

@@ -239,6 +239,11 @@ class Attempt:
         return dict(self.assignment.get("labels", ()))
 
     @property
+    def request_id(self) -> str:
+        """The request_id with which the task was submitted, or "". Client.by_request_id finds the task by this name."""
+        return str(self.assignment.get("request_id") or "")
+
+    @property
     def failures(self) -> int:
         """How many attempts have failed since the task's last recorded step or new wait.
 

@@ -21,7 +21,7 @@ from .lineage import Lineage
 _FIXED_RESPONSES: dict[str, dict[str, Any]] = {
     "level": {"level": COMPENSATIONS},
     "waits": {"outcome": "STEP_RECORDED"},
-    "inputs": {"refused": "inputs need a master: use taskraft_master", "permanent": True},
+    "inputs": {"refused": "the inputs of a task that is not a callback need a master: use taskraft_master", "permanent": True},
 }
 
 # The event loops that are blocked in a blocking submit, and therefore cannot run a handler.
@@ -33,10 +33,11 @@ class InlineAttempt(Attempt):
 
     inline = True
 
-    def __init__(self, assignment: dict[str, Any], history: History, lineage: Lineage) -> None:
+    def __init__(self, assignment: dict[str, Any], history: History, lineage: Lineage, inputs: list[dict[str, Any]] | None = None) -> None:
         super().__init__({**assignment, **history.assignment()})
         self._history = history
         self.lineage = lineage
+        self._responses = _FIXED_RESPONSES if inputs is None else {**_FIXED_RESPONSES, "inputs": {"inputs": inputs}}
 
     def record(self, step: dict[str, Any]) -> Future[str]:
         answer: Future[str] = Future()
@@ -45,7 +46,7 @@ class InlineAttempt(Attempt):
             is_void = has_ended and step["ask"] == "waits"
             if not is_void:
                 self._history.change_waits(step.get("start", []), [])
-            answer.set_result(json.dumps({"outcome": "STEP_VOID"} if is_void else _FIXED_RESPONSES[step["ask"]]))
+            answer.set_result(json.dumps({"outcome": "STEP_VOID"} if is_void else self._responses[step["ask"]]))
         elif has_ended and ("publish" in step or "answers" in step):
             answer.set_result("STEP_VOID")
         elif "publish" in step or "answers" in step:

@@ -170,7 +170,8 @@ class _Replay:
 
     def _assignment(self) -> Json:
         record, spec = self._record, self._record["spec"]
-        assignment = {name: spec[name] for name in ("queue", "kind", "payload", "content_type", "labels", "max_attempts") if name in spec}
+        fields = ("queue", "kind", "payload", "content_type", "labels", "max_attempts", "request_id")
+        assignment = {name: spec[name] for name in fields if name in spec}
         for step in record["steps"]:
             if step["kind"] == exports.RESTART:
                 assignment |= {"payload": step.get("result", ""), "content_type": step.get("content_type", "")}
