@@ -5,7 +5,9 @@ The table matches the definition in outbox/dialect.go.
 
 from __future__ import annotations
 
+import dataclasses
 import json
+import uuid
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -51,6 +53,7 @@ _TABLE = """CREATE TABLE IF NOT EXISTS taskraft_outbox (
 )"""
 
 DATABASES = tuple(_COLUMNS)
+_REQUEST_ID_PREFIX = "outbox-"  # the relay puts it before a row's id: see requestID in outbox/send.go
 
 
 def schema(database: str) -> str:
@@ -67,20 +70,36 @@ def check_call(call: Call[Any]) -> None:
     call.spec()
 
 
-def submit_row(call: Call[Any], insert: Callable[[str], object]) -> None:
-    """Runs the submit middleware around a call, and passes the task's JSON to `insert`, which must add the row."""
+def as_relayed(call: Call[Any]) -> Call[Any]:
+    """Returns a call with a request id like the relay's, for a test mode."""
+    _check_self_contained(call.spec())
+    return dataclasses.replace(call, options={**call.options, "request_id": f"{_REQUEST_ID_PREFIX}{uuid.uuid4()}"})
+
+
+def _check_self_contained(spec: dict[str, Any]) -> None:
+    if spec.get("request_id"):
+        raise ValueError("a task in the outbox cannot have the option request_id: store the one that submit_to_outbox returns")
+    if spec.get("after_items"):
+        raise ValueError("a task in the outbox cannot have the option after_items")
+
+
+def submit_row(call: Call[Any], insert: Callable[[str, str], object]) -> str:
+    """Runs the submit middleware around a call, and returns the request id that the relay will give the task.
+
+    `insert` receives the row's id and the task's JSON, and must add the row.
+    """
+    row_id = str(uuid.uuid4())
 
     async def send(calls: Sequence[Call[Any]]) -> list[Submitted[Any]]:
         size_limits.check_size(len(calls[0].payload), calls[0].content_type)
         spec = calls[0].spec()
         check_spec(spec, size_limits.MAX_SIZE)
-        for option in ("request_id", "after_items"):
-            if spec.get(option):
-                raise ValueError(f"a task in the outbox cannot have the option {option}")
-        insert(json.dumps(spec))
+        _check_self_contained(spec)
+        insert(row_id, json.dumps(spec))
         return [_InOutbox()]
 
     block(around_submit([call], send))
+    return _REQUEST_ID_PREFIX + row_id
 
 
 class _InOutbox(Submitted[Any]):

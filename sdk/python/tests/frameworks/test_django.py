@@ -134,7 +134,7 @@ def test_outbox_row_becomes_the_same_task(sql, taskraft_master, tmp_path):
     call = taskraft.call("charge", {"amount": Decimal("19.90"), "text": "é'"}, on_dead=[taskraft.call("tell")], **options)
     for commits in (False, True):
         with transaction.atomic():
-            submit_to_outbox(call)
+            name = submit_to_outbox(call)
             transaction.set_rollback(not commits)
     with pytest.raises(ValueError, match="request_id"):
         submit_to_outbox(taskraft.call("charge", request_id="a"))
@@ -145,7 +145,8 @@ def test_outbox_row_becomes_the_same_task(sql, taskraft_master, tmp_path):
         until(lambda: list(client.tasks_sync()), "the relay has submitted the task")
     relayed = client.task(1).record_sync()["spec"]
     client.task(1).cancel_sync()
-    assert relayed.pop("request_id").startswith("outbox-")
+    assert relayed.pop("request_id") == name
+    assert client.by_request_id_sync(name).id == 1
     assert relayed == client.submit_sync(call).record_sync()["spec"]
 
 

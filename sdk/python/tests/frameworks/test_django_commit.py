@@ -2,6 +2,7 @@
 
 import contextlib
 import contextvars
+import uuid
 
 import pytest
 from asgiref.sync import async_to_sync
@@ -37,6 +38,17 @@ def mail_from_a_handler() -> int:
 def recipients(request, taskraft_recorder):
     with like_a_test_case() if request.param == "TestCase" else contextlib.nullcontext():
         yield lambda: [task.arguments["to"] for task in taskraft_recorder.of(mail_receipt)]
+
+
+def test_a_name_finds_the_task_after_the_commit(taskraft_recorder):
+    name = uuid.uuid4()
+    with transaction.atomic():
+        mail_receipt.using(request_id=name).submit_sync("on commit")
+        relayed = submit_to_outbox(mail_receipt.call("outbox"))
+        with pytest.raises(taskraft.Refused, match="TASK_NOT_FOUND"):
+            taskraft_recorder.by_request_id_sync(name)
+    taskraft_recorder.drain_sync()
+    assert [taskraft_recorder.by_request_id_sync(one, mail_receipt).result_sync() for one in (name, relayed)] == ["on commit", "outbox"]
 
 
 def test_only_committed_submits_happen(recipients):

@@ -86,6 +86,12 @@ def test_only_committed_calls_are_rows(engine):
         submit_to_outbox(session, note.using(request_id="mine").call("x"))
 
 
+def test_the_returned_name_is_the_request_id_of_the_row(engine):
+    with engine.begin() as connection:
+        name = submit_to_outbox(connection, note.call("named"))
+        assert name == f"outbox-{connection.exec_driver_sql('SELECT CAST(id AS text) FROM taskraft_outbox').scalar_one()}"
+
+
 def test_inline_mode_runs_only_committed_calls(engine, taskraft_inline):
     ran.clear()
     submit_in_every_way(engine, ran.__contains__)
