@@ -141,6 +141,18 @@ def test_options_reach_the_cluster(taskraft_master):
     assert finished(tasks.too_slow.enqueue()).errors[-1].exception_class is TimeoutError
 
 
+def test_an_error_that_is_not_retried_finishes_the_task(backend, announced):
+    result = finished(tasks.reserve.enqueue())
+    assert (result.status, result.attempts, result.errors[0].exception_class) == ("FAILED", 1, tasks.OutOfStock)
+    assert ("task_finished", result.id, "FAILED", tasks.OutOfStock) in announced
+
+
+def test_the_worker_announces_a_limit(taskraft_master):
+    until(lambda: list(taskraft.client().workers_sync()), "the worker has a session")
+    ((limit,),) = [worker.limits for worker in taskraft.client().workers_sync()]
+    assert (limit.kind, limit.max_running, limit.rate.tokens, limit.rate.burst) == ("store.tasks.reserve", 2, 100, 5)
+
+
 def test_naive_times_without_use_tz(taskraft_master):
     with override_settings(USE_TZ=False, TIME_ZONE="Asia/Tokyo"):
         result = tasks.echo.using(run_after=datetime.now() + timedelta(hours=1)).enqueue()

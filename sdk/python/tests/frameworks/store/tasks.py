@@ -108,6 +108,11 @@ if importlib.util.find_spec("django.tasks"):
         raise OutOfStock("no tea")
 
     @task
+    @taskraft.django.options(max_attempts=3, no_retry_on=OutOfStock, max_running=2, rate="100/s", burst=5)
+    def reserve():
+        raise OutOfStock("no tea")
+
+    @task
     def fail_by_policy():
         raise OutOfStock("no tea")
 
