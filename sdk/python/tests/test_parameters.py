@@ -92,7 +92,7 @@ def understood(names: str, **effects: Effect) -> dict[str, Effect]:
 
 EXPECTED = {
     "Options": understood(
-        "unique_until after_items after_policy on_success on_dead on_existing needs complete_output",
+        "unique_until after_items after_policy on_success on_dead follow_up on_existing needs complete_output",
         queue=text("spec.queue", QUEUE),
         priority=integer("spec.priority", -100),
         delay=DELAY,
@@ -197,13 +197,13 @@ EXPECTED = {
     "Batch.cancel": understood("reason timeout"),
     "Worker.__init__": understood(
         "tasks queues labels drain_timeout exit_when_done client has setup_modules max_tasks_per_process "
-        "max_memory_per_process kill_grace max_kept max_kept_bytes health_addr exit_when_stuck app",
+        "max_memory_per_process kill_grace max_kept max_kept_bytes health_addr exit_when_stuck app queue_slots",
         slots=Effect(lambda s: 1 if s.make() is True else integer("").expect(s), field("slots")),
         id=text("id"),
     ),
     "Worker.wait_known": understood("timeout"),
     "call": understood("value", kind=text("spec.kind")),
-    "task": understood("function process keys", kind=text("kind")),
+    "task": understood("function process keys max_running rate burst retry_on no_retry_on", kind=text("kind")),
     "periodic": understood(
         "cron kwargs misfire overlap start end run_at_create", name=text("name", SCHEDULE), time_zone=ZONE, jitter=duration("spec.jitter")
     ),
@@ -227,6 +227,7 @@ EXPECTED = {
     "Client.signal_by_key": understood("unique_key name value queue kind request_id timeout"),
     "Client.signal_with_start": understood("call value request_id timeout", name=SIGNAL_NAME),
     "Task.signal_with_start": understood("value", name=SIGNAL_NAME),
+    "Client.by_request_id": understood("name of queue kind timeout"),
     "Client.by_key": understood("unique_key of queue kind"),
     **{f"{owner}.{method}": understood(f"{id} name want timeout") for owner, id in ASKABLE for method in ("value", "watch_value")},
     **{f"{owner}.ask": understood(f"{id} name value want request_id timeout") for owner, id in ASKABLE},
@@ -268,7 +269,7 @@ IN_HANDLERS = {
 # taskraft.testing and the integrations, such as taskraft.django, are outside taskraft.__all__.
 EXEMPT = {
     "only the SDK calls it": r"Client\.(check_following|for_queues)|Attempt\.(enter|on_stop|record|result_problem|stop)|Submitted\.read"
-    r"|Task\.(arguments|bind|decode_payload|encode|encode_result)|Middleware\.(submit|handle)(_async)?",
+    r"|Task\.(arguments|bind|decode_payload|encode|encode_result|result_reader)|Middleware\.(submit|handle)(_async)?",
     "its argument goes to the application's function unchanged": r"Collector\.add",
     "the SDK constructs these results and errors": r"(?!(Client|Settings|Worker|StepPolicy|RetryAfter|Snooze)\.)\w+\.__init__",
 }

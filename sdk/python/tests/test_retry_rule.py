@@ -109,6 +109,21 @@ def test_a_saga_compensates_a_permanent_error(define, in_step, error, attempts, 
         assert record.error.startswith("KeyError: 'seat'\n") and "in throw" in record.error
 
 
+def test_a_failed_compensation_does_not_stop_the_others(define):
+    did = []
+
+    @define(**NO_VALUES)
+    def book_hotel():
+        with taskraft.Saga() as saga:
+            saga.on_failure("refund", did.append, "refund")
+            saga.on_failure("release", throw, ValueError("no such room"))
+            taskraft.step_sync("book", throw, ValueError("sold out"))
+
+    record = run_inline(book_hotel)
+    assert (record.state, record.attempts, did) == ("DEAD", 1, ["refund"])
+    assert record.error.startswith("compensation 'release' failed: ValueError: no such room\nValueError: sold out")
+
+
 def test_a_step_with_a_policy_is_retried_by_that_policy(define):
     tries = []
 
