@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -26,6 +27,8 @@ const (
 	minUploadBytesPerSecond = 128 << 10
 )
 
+// requestID returns the request id of a row whose task has none of its own. The relay releases only
+// these ids.
 func requestID(rowID string) string { return "outbox-" + rowID }
 
 // delivery sends the rows of one claim, one call after another, so that they keep their order.
@@ -123,7 +126,7 @@ func (d *delivery) submit(ctx context.Context, rows []row) error {
 	tasks, timeout := make([]client.Task, len(rows)), callTimeout
 	for i, r := range rows {
 		tasks[i] = r.task
-		tasks[i].RequestID = requestID(r.id)
+		tasks[i].RequestID = cmp.Or(r.task.RequestID, requestID(r.id))
 		timeout += time.Duration(len(r.task.Payload)/minUploadBytesPerSecond) * time.Second
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -53,11 +53,9 @@ func (d Dialect) Insert(t client.Task) (query string, args []any, err error) {
 }
 
 // checkSelfContained returns an error if t has an option that a row of the outbox cannot support:
-// its own request id, a reference to an upload, or a dependency on other tasks of the same submit.
+// a reference to an upload, or a dependency on other tasks of the same submit.
 func checkSelfContained(t client.Task) error {
 	switch {
-	case t.RequestID != "":
-		return errors.New("request_id: the outbox gives each task its own")
 	case t.PayloadBlob != "" || len(t.Attachments) > 0:
 		return errors.New("payload_blob, attachments: an upload can expire before its row is sent; use payload")
 	case len(t.AfterItems) > 0:

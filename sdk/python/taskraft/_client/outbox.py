@@ -5,9 +5,7 @@ The table matches the definition in outbox/dialect.go.
 
 from __future__ import annotations
 
-import dataclasses
 import json
-import uuid
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -53,7 +51,6 @@ _TABLE = """CREATE TABLE IF NOT EXISTS taskraft_outbox (
 )"""
 
 DATABASES = tuple(_COLUMNS)
-_REQUEST_ID_PREFIX = "outbox-"  # the relay puts it before a row's id: see requestID in outbox/send.go
 
 
 def schema(database: str) -> str:
@@ -70,36 +67,19 @@ def check_call(call: Call[Any]) -> None:
     call.spec()
 
 
-def as_relayed(call: Call[Any]) -> Call[Any]:
-    """Returns a call with a request id like the relay's, for a test mode."""
-    _check_self_contained(call.spec())
-    return dataclasses.replace(call, options={**call.options, "request_id": f"{_REQUEST_ID_PREFIX}{uuid.uuid4()}"})
-
-
-def _check_self_contained(spec: dict[str, Any]) -> None:
-    if spec.get("request_id"):
-        raise ValueError("a task in the outbox cannot have the option request_id: store the one that submit_to_outbox returns")
-    if spec.get("after_items"):
-        raise ValueError("a task in the outbox cannot have the option after_items")
-
-
-def submit_row(call: Call[Any], insert: Callable[[str, str], object]) -> str:
-    """Runs the submit middleware around a call, and returns the request id that the relay will give the task.
-
-    `insert` receives the row's id and the task's JSON, and must add the row.
-    """
-    row_id = str(uuid.uuid4())
+def submit_row(call: Call[Any], insert: Callable[[str], object]) -> None:
+    """Runs the submit middleware around a call, and passes the task's JSON to `insert`, which must add the row."""
 
     async def send(calls: Sequence[Call[Any]]) -> list[Submitted[Any]]:
         size_limits.check_size(len(calls[0].payload), calls[0].content_type)
         spec = calls[0].spec()
         check_spec(spec, size_limits.MAX_SIZE)
-        _check_self_contained(spec)
-        insert(row_id, json.dumps(spec))
+        if spec.get("after_items"):
+            raise ValueError("a task in the outbox cannot have the option after_items")
+        insert(json.dumps(spec))
         return [_InOutbox()]
 
     block(around_submit([call], send))
-    return _REQUEST_ID_PREFIX + row_id
 
 
 class _InOutbox(Submitted[Any]):

@@ -17,6 +17,7 @@ from .._workflow.unstarted import must_be_awaited
 from . import keyring
 from .definition import HasTaskId
 
+lazy import uuid
 lazy from .._workflow.children import call_step, call_step_sync
 
 
@@ -59,7 +60,7 @@ class Options(TypedDict, total=False):
     was submitted. That includes its delay, so it must be longer. From 1 ms to 100 years.
     Default: never."""
 
-    request_id: str
+    request_id: Union[str, uuid.UUID]
     """An idempotency key, which makes a submit safe to retry: in one queue and kind, the same id
     with the same content returns the existing task. It also names the task, for as long as
     its record exists. At most 128 bytes. Default: none."""

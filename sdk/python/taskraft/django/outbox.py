@@ -40,10 +40,10 @@ class CreateOutbox(Operation):
         return "Create Taskraft's outbox table"
 
 
-def insert(id: str, task: str, using: str | None) -> None:
+def insert(task: str, using: str | None) -> None:
     """Inserts a task into the outbox of the database `using`. `task` is the task's spec in the API's JSON."""
     with connections[using or DEFAULT_DB_ALIAS].cursor() as cursor:
-        cursor.execute("INSERT INTO taskraft_outbox (id, task) VALUES (%s, %s)", [id, task])
+        cursor.execute("INSERT INTO taskraft_outbox (task) VALUES (%s)", [task])
 
 
 def find(label: str, value: str, using: str | None) -> tuple[dict[str, Any], str] | None:

@@ -8,7 +8,7 @@ from typing import Any
 from django.db import transaction
 
 from .._client.client import Client, client, in_test_mode
-from .._client.outbox import as_relayed, check_call, submit_row
+from .._client.outbox import check_call, submit_row
 from .._tasks.call import Call
 from . import commit, outbox
 
@@ -61,7 +61,7 @@ def after_commit(
     commit.after_commits([commit.Transaction(connection, None)], commit.postponed(to, call, submit), robust and not to.local)
 
 
-def submit_to_outbox(call: Call[Any], using: str | None = None) -> str:
+def submit_to_outbox(call: Call[Any], using: str | None = None) -> None:
     """Inserts a task into the outbox table, so that the task exists if and only if the transaction commits.
 
     The relay `taskraft-outbox` reads the table and submits the task. The migration operation `CreateOutbox` creates the
@@ -71,13 +71,9 @@ def submit_to_outbox(call: Call[Any], using: str | None = None) -> str:
         call: The task to submit, such as `welcome.call(to)`.
         using: The alias of the database. The default is Django's default database.
 
-    Returns:
-        The task's `request_id`. Store it in the same transaction, and `Client.by_request_id` finds the task once the
-        relay has submitted it.
-
     Raises:
         TypeError: If `call` is not a `Call`.
-        ValueError: If the call has the option `request_id` or `after_items`.
+        ValueError: If the call has the option `after_items`.
         Refused: If the call is invalid or its payload is too large.
 
     Example:
@@ -100,7 +96,5 @@ def submit_to_outbox(call: Call[Any], using: str | None = None) -> str:
     """
     check_call(call)
     if in_test_mode():  # a test mode has no relay
-        call = as_relayed(call)
-        submit_on_commit(call, using)
-        return call.options["request_id"]
-    return submit_row(call, lambda id, task: outbox.insert(id, task, using))
+        return submit_on_commit(call, using)
+    submit_row(call, lambda task: outbox.insert(task, using))

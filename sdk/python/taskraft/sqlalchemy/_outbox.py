@@ -16,7 +16,7 @@ from .._tasks.call import Call
 if TYPE_CHECKING:  # At run time, this import would need greenlet.
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 
-_INSERT = text("INSERT INTO taskraft_outbox (id, task) VALUES (:id, :task)")
+_INSERT = text("INSERT INTO taskraft_outbox (task) VALUES (:task)")
 
 
 def create_outbox(connection: Connection) -> None:
@@ -33,10 +33,10 @@ def create_outbox(connection: Connection) -> None:
 
 
 @overload
-def submit_to_outbox(session: Session | scoped_session[Any] | Connection, call: Call[Any]) -> str: ...
+def submit_to_outbox(session: Session | scoped_session[Any] | Connection, call: Call[Any]) -> None: ...
 @overload
-def submit_to_outbox(session: AsyncSession | async_scoped_session[Any] | AsyncConnection, call: Call[Any]) -> Awaitable[str]: ...
-def submit_to_outbox(session: Any, call: Call[Any]) -> Awaitable[str] | str:
+def submit_to_outbox(session: AsyncSession | async_scoped_session[Any] | AsyncConnection, call: Call[Any]) -> Awaitable[None]: ...
+def submit_to_outbox(session: Any, call: Call[Any]) -> Awaitable[None] | None:
     """Inserts a task into the outbox table, so that the task exists if and only if the session's transaction commits.
 
     The relay `taskraft-outbox` reads the table and submits the task. `create_outbox` creates the table. A test mode has
@@ -47,12 +47,11 @@ def submit_to_outbox(session: Any, call: Call[Any]) -> Awaitable[str] | str:
         call: The task to submit, such as `welcome.call(to)`.
 
     Returns:
-        The task's `request_id`, by which `Client.by_request_id` finds the task once the relay has submitted it. For an
-        asynchronous session or connection, the result is an awaitable that you must await.
+        `None`, or for an asynchronous session or connection, an awaitable that you must await.
 
     Raises:
         TypeError: If `call` is not a `Call`.
-        ValueError: If the call has the option `request_id` or `after_items`.
+        ValueError: If the call has the option `after_items`.
         Refused: If the call is invalid or its payload is too large.
 
     Example:
@@ -75,16 +74,15 @@ def submit_to_outbox(session: Any, call: Call[Any]) -> Awaitable[str] | str:
     if callable(session):  # a scoped session, such as Flask-SQLAlchemy's db.session
         session = session()
     if hasattr(session, "run_sync"):
-        inserted: Awaitable[str] = session.run_sync(submit_to_outbox, call)
+        inserted: Awaitable[None] = session.run_sync(submit_to_outbox, call)
         return inserted
     if not in_test_mode():
-        return outbox.submit_row(call, lambda id, task: session.execute(_INSERT, {"id": id, "task": task}))
-    call = outbox.as_relayed(call)
-    if isinstance(session, Session):
+        outbox.submit_row(call, lambda task: session.execute(_INSERT, {"task": task}))
+    elif isinstance(session, Session):
         _UncommittedCalls.of(session).add(session, call)
     else:
         _submit_at_commit(session, call)
-    return call.options["request_id"]
+    return None
 
 
 class _UncommittedCalls:

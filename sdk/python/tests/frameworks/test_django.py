@@ -134,10 +134,10 @@ def test_outbox_row_becomes_the_same_task(sql, taskraft_master, tmp_path):
     call = taskraft.call("charge", {"amount": Decimal("19.90"), "text": "é'"}, on_dead=[taskraft.call("tell")], **options)
     for commits in (False, True):
         with transaction.atomic():
-            name = submit_to_outbox(call)
+            submit_to_outbox(call)
             transaction.set_rollback(not commits)
-    with pytest.raises(ValueError, match="request_id"):
-        submit_to_outbox(taskraft.call("charge", request_id="a"))
+    with pytest.raises(ValueError, match="after_items"):
+        submit_to_outbox(taskraft.call("charge", after_items=[0]))
     assert sql("SELECT count(*) FROM taskraft_outbox") == [(1,)]
 
     client = taskraft.client()
@@ -145,9 +145,20 @@ def test_outbox_row_becomes_the_same_task(sql, taskraft_master, tmp_path):
         until(lambda: list(client.tasks_sync()), "the relay has submitted the task")
     relayed = client.task(1).record_sync()["spec"]
     client.task(1).cancel_sync()
-    assert relayed.pop("request_id") == name
-    assert client.by_request_id_sync(name).id == 1
+    assert relayed.pop("request_id").startswith("outbox-")
     assert relayed == client.submit_sync(call).record_sync()["spec"]
+
+
+def test_outbox_row_keeps_its_own_request_id(sql, taskraft_master, tmp_path):
+    for name, amount in [("order-1", 1), ("order-1", 1), ("order-1", 2), ("order-2", 2)]:
+        submit_to_outbox(taskraft.call("charge", amount, queue="unserved", request_id=name))
+
+    client = taskraft.client()
+    with relay_of_store(taskraft_master, tmp_path):
+        until(lambda: len(list(client.tasks_sync())) == 2, "the relay has submitted the tasks")
+        until(lambda: sql("SELECT refused FROM taskraft_outbox WHERE refused IS NOT NULL"), "the conflict is recorded")
+    assert [client.by_request_id_sync(name).id for name in ("order-1", "order-2")] == [1, 2]
+    assert sql("SELECT count(*) FROM taskraft_outbox WHERE refused IS NOT NULL") == [(1,)]
 
 
 @pytest.mark.parametrize(("vendor", "dialect"), [("postgresql", "postgres"), ("mysql", "mysql"), ("sqlite", "sqlite")])

@@ -41,14 +41,14 @@ def recipients(request, taskraft_recorder):
 
 
 def test_a_name_finds_the_task_after_the_commit(taskraft_recorder):
-    name = uuid.uuid4()
+    names = uuid.uuid4(), uuid.uuid4()
     with transaction.atomic():
-        mail_receipt.using(request_id=name).submit_sync("on commit")
-        relayed = submit_to_outbox(mail_receipt.call("outbox"))
+        mail_receipt.using(request_id=names[0]).submit_sync("on commit")
+        submit_to_outbox(mail_receipt.using(request_id=names[1]).call("outbox"))
         with pytest.raises(taskraft.Refused, match="TASK_NOT_FOUND"):
-            taskraft_recorder.by_request_id_sync(name)
+            taskraft_recorder.by_request_id_sync(names[0])
     taskraft_recorder.drain_sync()
-    assert [taskraft_recorder.by_request_id_sync(one, mail_receipt).result_sync() for one in (name, relayed)] == ["on commit", "outbox"]
+    assert [taskraft_recorder.by_request_id_sync(name, mail_receipt).result_sync() for name in names] == ["on commit", "outbox"]
 
 
 def test_only_committed_submits_happen(recipients):

@@ -82,14 +82,8 @@ def test_only_committed_calls_are_rows(engine):
     if engine.name == "postgresql":
         asyncio.run(submit_asynchronously(engine.url))
         assert names_in_outbox(engine) == list("abcde")
-    with orm.Session(engine) as session, pytest.raises(ValueError, match="request_id"):
-        submit_to_outbox(session, note.using(request_id="mine").call("x"))
-
-
-def test_the_returned_name_is_the_request_id_of_the_row(engine):
-    with engine.begin() as connection:
-        name = submit_to_outbox(connection, note.call("named"))
-        assert name == f"outbox-{connection.exec_driver_sql('SELECT CAST(id AS text) FROM taskraft_outbox').scalar_one()}"
+    with orm.Session(engine) as session, pytest.raises(ValueError, match="after_items"):
+        submit_to_outbox(session, note.using(after_items=[0]).call("x"))
 
 
 def test_inline_mode_runs_only_committed_calls(engine, taskraft_inline):

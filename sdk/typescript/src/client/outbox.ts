@@ -28,7 +28,7 @@ const PLACEHOLDERS: Record<Dialect, string> = { postgres: "$1::text::json /* ? *
  * @param call The task to submit, from `task.call(input)`.
  * @throws `Refused` if an option is unknown or out of range. The outbox relay would detect that only after the commit.
  * @throws `InvalidInput` if the input does not match the task's schema.
- * @throws `TypeError` if the dialect is unknown, or the call has a `requestId` or `afterItems`.
+ * @throws `TypeError` if the dialect is unknown, or the call has `afterItems`.
  * @example
  * ```ts
  * import { outboxInsert, task } from "taskraft";
@@ -43,8 +43,8 @@ export async function outboxInsert(dialect: Dialect, call: Call<unknown>): Promi
     throw new TypeError(`outboxInsert(): got the dialect "${dialect}", want postgres, mysql or sqlite`);
   }
   await checkInputs([call]);
-  if (call.options.requestId || call.options.afterItems?.length) {
-    throw new TypeError("outboxInsert(): a task in the outbox cannot have a requestId or afterItems");
+  if (call.options.afterItems?.length) {
+    throw new TypeError("outboxInsert(): a task in the outbox cannot have afterItems");
   }
   const spec = call.spec();
   // The size of a callback's payload is not checked, because only the masters know that limit.
