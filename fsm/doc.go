@@ -94,7 +94,8 @@
 //
 // In an ordered queue each concurrency key has a line of task ids, and only the first task of a
 // line enters the indexes of dispatch (queue_order.go). A handler's hold of a queue or key is a
-// rate limit whose next token comes late (queue_hold.go).
+// rate limit whose next token comes late (queue_hold.go). The limits of a kind come from the open
+// sessions, and only their token buckets are stored (kind_limit.go).
 //
 // Unique keys and idempotency keys belong to the queue and kind of their submit (task_unique.go). A
 // task takes most defaults at its submit, but reads its queue's retry policy whenever an attempt
@@ -175,6 +176,7 @@
 //	                 order per key, fair sharing, rate limits, settings,
 //	                 backpressure (capacity, growth, starts), retention,
 //	                 how long a finished task is readable (lifetime)
+//	kind_*           the limits that sessions announce for their kinds
 //	archive_*        which tasks and blobs are archived, and erasures
 //	batch_*          batches, and their staging in chunks
 //	blob_*           large values and their uploads

@@ -260,8 +260,8 @@ const (
 	// NeverRuns: FAILED_PRECONDITION. The task would expire, or reach its deadline, before the new
 	// start time. Choose an earlier time, or submit a new task.
 	NeverRuns = "NEVER_RUNS"
-	// KeyAmbiguous: FAILED_PRECONDITION. Tasks of several queues or kinds have the unique key. Name
-	// the queue or the kind as well.
+	// KeyAmbiguous: FAILED_PRECONDITION. Tasks of several queues or kinds have the unique key or the request id.
+	// Name the queue or the kind as well.
 	KeyAmbiguous = "KEY_AMBIGUOUS"
 	// StepsRecorded: FAILED_PRECONDITION. A retry gives a new payload to a workflow whose steps have
 	// recorded results from the old one. Name the first step to run again with from_step (`--from`), or
