@@ -80,13 +80,22 @@ func (o storyArgs) numbers(name string) (out []uint64) {
 	return out
 }
 
+// queues parses "mail:2,video", and the slots of a queue from "slots.video=2".
 func (o storyArgs) queues() (out []*fsmpb.QueueWeight) {
 	if o.values["queues"] == "" {
 		return nil
 	}
 	for text := range strings.SplitSeq(o.values["queues"], ",") {
 		name, weight, _ := strings.Cut(text, ":")
-		out = append(out, &fsmpb.QueueWeight{Queue: name, Weight: uint32(o.parseNumber(cmp.Or(weight, "1")))})
+		out = append(out, &fsmpb.QueueWeight{Queue: name, Weight: uint32(o.parseNumber(cmp.Or(weight, "1"))), Slots: uint32(o.num("slots." + name))})
+	}
+	return out
+}
+
+// kindLimits parses "limit=KIND running=2 rate=10/1s/1".
+func (o storyArgs) kindLimits() (out []*fsmpb.KindLimit) {
+	for _, kind := range o.names("limit") {
+		out = append(out, &fsmpb.KindLimit{Kind: kind, MaxRunning: uint32(o.num("running")), Rate: o.rate("rate")})
 	}
 	return out
 }
@@ -353,7 +362,7 @@ func (o storyArgs) open() *fsmpb.OpenSession {
 		Labels: o.labels("labels"), Held: o.numbers("held"), Takeover: o.flag("takeover"), Pull: o.flag("pull"), Push: o.values["push"],
 		Kinds: o.names("kinds"), Programs: o.names("programs"), Stuck: o.numbers("stuck"), Steps: o.flag("steps"),
 		Has: o.amounts("has"), Blobs: o.flag("blobs"), App: o.values["app"], Schedules: o.labels("declares"),
-		Supervises: o.flag("supervises"),
+		Supervises: o.flag("supervises"), Limits: o.kindLimits(),
 	}
 }
 
@@ -552,6 +561,7 @@ func (o storyArgs) specs() []*fsmpb.TaskSpec {
 		BackoffBase: o.optDur("backoff"), BackoffMax: o.optDur("backoff_max"), ExpiresIn: o.dur("expires_in"),
 		RequestId: o.values["request"], ContentDigest: o.num("content"), Retain: o.optDur("retain"),
 		After: o.numbers("after"), AfterRun: o.flag("run"), OnSuccess: o.specsByKind("on_success"), OnDead: o.specsByKind("on_dead"),
+		FollowUp: o.specsByKind("on_end"),
 		Require: o.sortedLabels("require"), Needs: o.amounts("needs"), Labels: o.sortedLabels("labels"), ConcurrencyKey: o.values["key"], UniqueKey: o.values["unique"], UniqueUntilStart: o.flag("until_start"), UniqueUntilResolved: o.flag("until_resolved"),
 		Replace: o.flag("replace"), AtLatest: o.dur("at_latest"), SubmittedBy: o.num("from"), Deadline: o.dur("deadline"),
 		Traceparent: []byte(o.values["trace"]), Tracestate: o.values["tracestate"], Program: o.values["program"],

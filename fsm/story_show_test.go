@@ -27,6 +27,12 @@ func (s *story) show(words []string) {
 		s.printf("payload %q, %d bytes in the queue", t.Payload, s.m.Queue(t.Queue).LiveBytes)
 	case "held":
 		s.printf("held by %q", s.m.HeldBy(s.task(s.parseNumber(words[1]))))
+	case "named":
+		var ids []uint64
+		for t := range s.m.Find(nil, 0, WithRequestID(words[1])) {
+			ids = append(ids, t.ID)
+		}
+		s.printf("records %v, keys %v", ids, s.m.TasksOfRequest(words[1]))
 	case "queue":
 		s.showQueue(words[1])
 	case "session":
