@@ -122,6 +122,7 @@ func (w *frozenWorkload) level2Commands() {
 	w.holdsAndApps()
 	w.scopesAndSuccessors()
 	w.sagasAndPassedSignals()
+	w.limitsAndEndCallbacks()
 }
 
 // blobs creates a task whose payload and attachment are the same blob.
@@ -220,6 +221,21 @@ func (w *frozenWorkload) scopesAndSuccessors() {
 	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_SetSchedule{SetSchedule: &fsmpb.SetSchedule{
 		Schedule: "shop-report", Cron: "@yearly", Task: &fsmpb.TaskSpec{Queue: "blog"}, App: fsm.CodeOwner, Revision: "r1", DefaultOverlap: true, RunAtCreate: true,
 	}}})
+}
+
+// limitsAndEndCallbacks leaves a kind at its limits, a task with a callback for every ending, and a
+// request id that refers to the task of another submit.
+func (w *frozenWorkload) limitsAndEndCallbacks() {
+	session := w.propose(&fsmpb.Command{Kind: &fsmpb.Command_OpenSession{OpenSession: &fsmpb.OpenSession{
+		Worker: "w10", Boot: "b1", Slots: 8, Ttl: int64(time.Hour), Queues: []*fsmpb.QueueWeight{{Queue: "partner", Weight: 1, Slots: 4}},
+		Limits: []*fsmpb.KindLimit{{Kind: "sync", MaxRunning: 1, Rate: &fsmpb.RateLimit{Tokens: 1, Period: int64(time.Hour), Burst: 1}}},
+	}}}).Session.ID
+	w.submit(
+		&fsmpb.TaskSpec{Queue: "partner", Kind: "sync", UniqueKey: "7", RequestId: "sync-7"},
+		&fsmpb.TaskSpec{Queue: "partner", Kind: "sync", FollowUp: []*fsmpb.TaskSpec{{Queue: "news", Kind: "ended"}}},
+	)
+	w.submit(&fsmpb.TaskSpec{Queue: "partner", Kind: "sync", UniqueKey: "7", RequestId: "sync-7-again"})
+	w.propose(&fsmpb.Command{Kind: &fsmpb.Command_Assign{Assign: &fsmpb.Assign{Session: session, N: 2}}})
 }
 
 // sagasAndPassedSignals leaves an open saga, one that waits to compensate, and a workflow that has passed a

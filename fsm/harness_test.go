@@ -306,6 +306,14 @@ func dumpIndexes(m *Machine) indexDump {
 		x.Ready[name+" failed firsts"] = slices.Collect(q.blockingTasks.From(0))
 		x.Packed[name+" dead firsts"] = q.deadBlockingCount
 	}
+	for queue, limiters := range m.kindLimits.limitersByQueue {
+		for kind, l := range limiters {
+			x.Children["limit of "+scopeKey(queue, kind)] = fmt.Sprint(l.KindLimit, l.queues, l.runningCount, l.allowedStarts(m.now), l.nextTokenAt)
+		}
+	}
+	for scope, line := range m.followUps.linesByScope {
+		x.Children[fmt.Sprint("callbacks of ", scope)] = fmt.Sprint(line.readyCount, line.isOpen, slices.Collect(line.taskIDs.From(0)))
+	}
 	x.Children["staged bytes"] = fmt.Sprint(m.batches.stagedByQueue, m.batches.stagedByCreator)
 	for queue, g := range m.requests.groups {
 		x.Packed[queue+" request ids"] = int64(g.keyCount)

@@ -132,6 +132,9 @@ func (c *commandGenerator) spec() *fsmpb.TaskSpec {
 		s.OnSuccess = []*fsmpb.TaskSpec{{Kind: "succeeded", RequestId: "r1"}}
 		s.OnDead = []*fsmpb.TaskSpec{{Kind: "dead", Queue: "new", UniqueKey: "u1"}}
 	}
+	if c.m.atLevel(feature.EndCallbacks) && c.oneIn(6) {
+		s.FollowUp = []*fsmpb.TaskSpec{{Kind: "ended", Queue: c.queue()}}
+	}
 	if c.oneIn(4) {
 		s.Labels = singleLabel(c.pick("a", "b"), c.pick("1", "2"))
 	}
@@ -305,6 +308,13 @@ func (c *commandGenerator) open() *fsmpb.OpenSession {
 	}
 	if c.m.atLevel(feature.CodeOwners) {
 		o.App, o.Supervises = c.pick(o.App, CodeOwner), c.oneIn(2)
+	}
+	if c.m.atLevel(feature.KindLimits) && c.oneIn(2) {
+		o.Limits = []*fsmpb.KindLimit{{Kind: c.pick("mail", "sum"), MaxRunning: uint32(c.between(0, 2))}}
+		if c.oneIn(2) {
+			o.Limits[0].Rate = &fsmpb.RateLimit{Tokens: uint32(c.between(1, 3)), Period: Second, Burst: uint32(c.between(1, 2))}
+		}
+		o.Queues[0].Slots = uint32(c.between(0, 2))
 	}
 	if worker != "w3" { // always the same resources, so that a session's tasks always fit
 		o.Has = []*fsmpb.Amount{{Name: "mem", Amount: 4}, {Name: "gpu", Amount: 2}}

@@ -562,7 +562,7 @@ func (o storyArgs) specs() []*fsmpb.TaskSpec {
 		RequestId: o.values["request"], ContentDigest: o.num("content"), Retain: o.optDur("retain"),
 		After: o.numbers("after"), AfterRun: o.flag("run"), OnSuccess: o.specsByKind("on_success"), OnDead: o.specsByKind("on_dead"),
 		FollowUp: o.specsByKind("on_end"),
-		Require: o.sortedLabels("require"), Needs: o.amounts("needs"), Labels: o.sortedLabels("labels"), ConcurrencyKey: o.values["key"], UniqueKey: o.values["unique"], UniqueUntilStart: o.flag("until_start"), UniqueUntilResolved: o.flag("until_resolved"),
+		Require:  o.sortedLabels("require"), Needs: o.amounts("needs"), Labels: o.sortedLabels("labels"), ConcurrencyKey: o.values["key"], UniqueKey: o.values["unique"], UniqueUntilStart: o.flag("until_start"), UniqueUntilResolved: o.flag("until_resolved"),
 		Replace: o.flag("replace"), AtLatest: o.dur("at_latest"), SubmittedBy: o.num("from"), Deadline: o.dur("deadline"),
 		Traceparent: []byte(o.values["trace"]), Tracestate: o.values["tracestate"], Program: o.values["program"],
 	}

@@ -248,7 +248,7 @@ func TestTypicalValuesOfTask(t *testing.T) {
 		},
 		skipped: []string{
 			"SubmittedBy",
-			"After", "AfterItems", "AfterRun", "AfterReceipts", "OnSuccess", "OnDead", "Broadcast", "PayloadBlob", "Attachments",
+			"After", "AfterItems", "AfterRun", "AfterReceipts", "OnSuccess", "OnDead", "FollowUp", "Broadcast", "PayloadBlob", "Attachments",
 			"OnExisting", "AtLatest",
 		},
 	}.run(t)

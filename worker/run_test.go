@@ -390,7 +390,7 @@ func TestRunRejectsInvalidConfig(t *testing.T) {
 		"slots":           func(c *Config) { c.Slots = 5000 },
 		"negative slots":  func(c *Config) { c.Slots = -1 },
 		"ttl":             func(c *Config) { c.TTL = -1 },
-		"weight":          func(c *Config) { c.Queues = []Queue{{"q", -1}} },
+		"weight":          func(c *Config) { c.Queues = []Queue{{Name: "q", Weight: -1}} },
 		"result":          func(c *Config) { c.MaxResult = 2 << 20 },
 		"label":           func(c *Config) { c.Labels = map[string]string{"a": "\xff"} },
 		"no master":       func(c *Config) { c.Masters = nil },

@@ -31,3 +31,21 @@ func TestAWorkerStopsAtAnOldCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestAWorkerWithLimitsStopsBelowLevel8(t *testing.T) {
+	m := tasktest.Start(t)
+	pretendOld := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		err := call(ctx, method, req, reply, cc, opts...)
+		if status, ok := reply.(*taskraftv1.GetStatusResponse); ok {
+			status.FeatureLevel, status.NewestFeatureLevel = 7, 7
+		}
+		return err
+	}
+	err := worker.Run(t.Context(), worker.Config{
+		Masters: m.Addrs(), Handlers: task.Handlers(doubleChildRoute), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(pretendOld)},
+		Limits: map[string]worker.Limit{doubleChildRoute.Kind: {MaxRunning: 1}},
+	})
+	if err == nil || !strings.Contains(err.Error(), "level") {
+		t.Errorf("got %v, want an error about the feature level", err)
+	}
+}

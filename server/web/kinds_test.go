@@ -5,6 +5,28 @@ import (
 	"testing"
 )
 
+func TestKindsShowLimitsAndBacklogs(t *testing.T) {
+	m := startMaster(t)
+	for _, kind := range []string{"sync", "sync", "never-run"} {
+		m.call("POST", "/v1/tasks", `{"queue": "mail", "kind": "`+kind+`"}`)
+	}
+	m.call("POST", "/v1/workers/w1:poll", `{"boot_id": "b", "poll_seq": 1, "max": 9, "kinds": ["sync"],
+		"queues": [{"queue": "mail", "slots": 4}], "limits": [{"kind": "sync", "max_running": 1, "rate": {"tokens": 10, "period": "1s"}}]}`)
+	for path, want := range map[string][]string{
+		"/v1/kinds":      {`"never-run"`, `"kind_concurrency"`},
+		"/ui/kinds":      {"never-run", "10/s"},
+		"/ui/workers/w1": {"sync", "10/s"},
+		"/ui/tasks/2":    {"concurrency limit"},
+	} {
+		status, body := m.visit(path, nil)
+		for _, text := range want {
+			if status != 200 || !strings.Contains(body, text) {
+				t.Errorf("%s has status %d, and lacks %s", path, status, text)
+			}
+		}
+	}
+}
+
 func TestKindsInMetricsAndPages(t *testing.T) {
 	m := startMaster(t)
 	m.call("POST", "/v1/tasks", `{"queue": "mail", "kind": "<b>send&"}`)

@@ -327,6 +327,16 @@ func TestUnsafeOrInvalidEnvIsRejected(t *testing.T) {
 }
 
 // Each exit status and signal leads to the right result and error.
+func TestRetryOnExit(t *testing.T) {
+	r := newTestRunner(t, "*")
+	r.retryOnExit = []int{75, 127}
+	for script, wantPermanent := range map[string]bool{"exit 75": false, "exit 127": false, "exit 1": true, "kill -KILL $$": false} {
+		if _, err := runPayload(t, t.Context(), r, sh(script)); err == nil || isPermanent(err) != wantPermanent {
+			t.Errorf("%s: got %v, want permanent %v", script, err, wantPermanent)
+		}
+	}
+}
+
 func TestExitStatuses(t *testing.T) {
 	r := newTestRunner(t, "*")
 	for _, tt := range []struct {

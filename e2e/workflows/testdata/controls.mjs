@@ -1,4 +1,6 @@
-// The TypeScript worker of the cases for holds and declared schedules.
+// The TypeScript worker of the cases for holds, declared schedules, limits, names and callbacks.
+
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { periodic, Snooze, task, work } from "../../../sdk/typescript/dist/index.js";
 
@@ -10,8 +12,22 @@ const send = task("send", { queue }, (input, attempt) => {
   }
 });
 
+const limited = task("limited", { queue, maxRunning: 2, rate: "20/s" }, ({ seconds }) => sleep(1000 * seconds));
+
+const job = task("job", { queue, retryOn: RangeError }, (input, attempt) => {
+  if (input?.fail) {
+    throw input.fail === "transient" ? new RangeError(input.fail) : new TypeError(input.fail);
+  }
+  return attempt.requestId;
+});
+
+const ended = task("ended", { queue }, async (_, { inputs }) => {
+  const all = await Array.fromAsync(inputs());
+  return all.map((one) => `${one.requestId} ${one.state} ${one.reason}`).join("");
+});
+
 for (const [name, cron] of Object.entries(JSON.parse(schedules))) {
   periodic(send, cron, { name });
 }
 
-await work([send], { slots: 4, id, app });
+await work([send, limited, job, ended], { slots: 4, id, app });

@@ -129,7 +129,7 @@ func fullyPopulatedMessages() map[proto.Message]func(proto.Message) proto.Messag
 		&taskraftv1.Assignment{
 			PayloadBlob: "a-1",
 			Task:        1, Fence: 2, Queue: "mail", Kind: "send", Payload: []byte("hello"), ContentType: "text/plain", Attempt: 3, Timeout: minute,
-			SubmitTime: now, SelfFence: true, Schedule: "nightly", FireTime: now, Gpus: []uint32{0, 3}, Broadcast: 4, Traceparent: "00-1", Tracestate: "v=1", Steps: []*taskraftv1.Step{{Kind: taskraftv1.StepKind_STEP_RUN, Name: "pay", Result: []byte("42")}},
+			SubmitTime: now, SelfFence: true, Schedule: "nightly", FireTime: now, Gpus: []uint32{0, 3}, Broadcast: 4, RequestId: "order-17", Traceparent: "00-1", Tracestate: "v=1", Steps: []*taskraftv1.Step{{Kind: taskraftv1.StepKind_STEP_RUN, Name: "pay", Result: []byte("42")}},
 			Waits: []*taskraftv1.StepWait{{Name: "approve"}}, Round: 1, CompleteOutput: true, Revision: 2,
 			Failures: 1, MaxAttempts: 3, Labels: map[string]string{"tenant": "a"}, Resumes: 1, Keep: &durationpb.Duration{Seconds: 1}, NoKeep: true, TimeoutIsFinal: true, SecondRun: true,
 			Published: []*taskraftv1.Published{{Name: "status", Count: 1}}, Retried: true, StopGrace: minute, TimeoutIsDefault: true, RunsAlone: true, CutOff: true, IsChild: true,

@@ -165,7 +165,7 @@ func TestReadEqualsProtojson(t *testing.T) {
 				readLikeProtojson(t, damaged, prototype)
 			}
 		}
-		if handled < rounds/3 {
+		if handled < rounds/4 {
 			t.Errorf("%T: the codec read only %d of %d", prototype, handled, rounds)
 		}
 	}

@@ -33,6 +33,7 @@ func TestSubmitHasEveryOption(t *testing.T) {
 		"attachments":  "run makes them of its files",
 		"on_success":   "a whole task needs a file",
 		"on_dead":      "a whole task needs a file",
+		"follow_up":    "a whole task needs a file",
 		"cmd":          "the words after -- are the command",
 		"submitted_by": "it comes from the environment",
 		"traceparent":  "it comes from the environment",

@@ -103,9 +103,6 @@ func newKindList(a *app.App) *show.List[*taskraftv1.KindStats] {
 		duration("RUN TIME", 0, K.GetRunTime),
 		{Head: "SHARE", Right: true, Cell: kindtext.Share},
 		number("RUNNING", 0, K.GetRunning),
-		number("READY", 0, K.GetReady),
-		{Head: "LIMIT", Drop: 1, Cell: func(k K) string { return cmp.Or(kindtext.Limit(k), "-") }},
-		{Head: "HELD BY", Drop: 2, Cell: func(k K) string { return cmp.Or(k.GetHeldBy(), "-") }},
 		number("STUCK", 1, K.GetStuck),
 		{Head: "RATE", Right: true, Drop: 1, Cell: kindtext.Rate},
 		failures,
@@ -119,6 +116,9 @@ func newKindList(a *app.App) *show.List[*taskraftv1.KindStats] {
 		app.Wide(number("SUCCEEDED", 0, K.GetSucceeded)),
 		app.Wide(number("LOST", 0, K.GetLost)),
 		app.Wide(duration("LONGEST RUNNING", 0, K.GetLongestRunning)),
+		number("READY", 0, K.GetReady),
+		{Head: "LIMIT", Drop: 1, Cell: func(k K) string { return cmp.Or(kindtext.Limit(k), "-") }},
+		{Head: "HELD BY", Drop: 2, Cell: func(k K) string { return cmp.Or(k.GetHeldBy(), "-") }},
 	})
 }
 

@@ -3,6 +3,7 @@ package queuecmd
 import (
 	"testing"
 
+	"github.com/taskraft/taskraft/cmd/taskraft/internal/cli/app"
 	"github.com/taskraft/taskraft/cmd/taskraft/internal/settings/settingstest"
 )
 
@@ -22,7 +23,7 @@ func TestSizeAndRateSpellings(t *testing.T) {
 	} {
 		f := new(queueFlags)
 		problems := settingstest.Resolve(f.rows(), nil, "--"+tt.flag+"="+tt.typed)
-		got := map[string]any{"max-bytes": f.maxBytes, "rate": rateValue{&f.rate}.String()}[tt.flag]
+		got := map[string]any{"max-bytes": f.maxBytes, "rate": app.RateValue(&f.rate).String()}[tt.flag]
 		settingstest.Check(t, tt.flag, tt.typed, problems, got, tt.want)
 	}
 }
