@@ -105,8 +105,8 @@ type Task struct {
 	// task succeeds or fails permanently, and only once, even if the task is retried. A callback
 	// cannot have a RequestID, dependencies or callbacks of its own.
 	OnSuccess, OnDead []Task
-	// FollowUp holds callbacks that are submitted once when this task finishes in any state. Their input
-	// tells how it has ended. The restrictions of OnSuccess apply, and it needs feature level 8.
+	// FollowUp holds callbacks that are submitted each time that this task finishes, in any state. Their
+	// input tells how it has ended. The restrictions of OnSuccess apply, and it needs feature level 8.
 	FollowUp []Task
 
 	// RequestID is an idempotency key, which makes a submit safe to retry from any process. Submits

@@ -12,25 +12,27 @@ import (
 // all sessions, for as long as the announcing session is open, so a deployment changes them without
 // a command (S60).
 //
-// An announcement counts the kind's tasks in all queues of its session together. Announcements that
-// share a queue are merged into one kindLimiter, with all their queues and the strictest of each
-// limit. A limit therefore never reaches the tasks of another application that merely uses the same
-// kind in its own queues.
+// An announcement counts the kind's tasks in all queues of its session together. Announcements are
+// merged into one kindLimiter, with all their queues and the strictest of each limit, if they share a
+// queue or a definition: the same limits from the same token. So a definition is counted once even if
+// each queue has its own workers, but its limit reaches neither another tenant, nor an application that
+// merely uses the same kind in its own queues.
 //
 // Ready tasks are already grouped by kind (queue_class.go), so dispatch skips a kind that is at its
 // limit without looking at its backlog.
 
 // updateKindLimits applies a change of a session's limits or queues, or its end.
-func (m *Machine) updateKindLimits(before, after *Session) {
-	counts := m.kindLimits.sessionCounts
+func (m *Machine) updateKindLimits(s *sessionState) {
+	counts, before := m.kindLimits.sessionCounts, s.announcements
+	s.announcements = announcementsOf(s)
 	var changed []limitAnnouncement
-	for _, a := range announcementsOf(after) {
+	for _, a := range s.announcements {
 		counts[a]++
 		if counts[a] == 1 {
 			changed = append(changed, a)
 		}
 	}
-	for _, a := range announcementsOf(before) {
+	for _, a := range before {
 		counts[a]--
 		if counts[a] == 0 {
 			delete(counts, a)
@@ -39,16 +41,20 @@ func (m *Machine) updateKindLimits(before, after *Session) {
 	}
 	var announcements []limitAnnouncement
 	var releasedQueues []string
+	release := func(l *kindLimiter) {
+		if l != nil {
+			m.removeLimiter(l)
+			announcements = append(announcements, l.announcements...)
+			releasedQueues = append(releasedQueues, l.queues...)
+		}
+	}
 	for _, a := range changed {
 		if counts[a] > 0 {
 			announcements = append(announcements, a)
 		}
+		release(m.kindLimits.limiterByDefinition[a.limitDefinition])
 		for _, queue := range a.queues() {
-			if l := m.kindLimits.limitersByQueue[queue][a.Kind]; l != nil {
-				m.removeLimiter(l)
-				announcements = append(announcements, l.announcements...)
-				releasedQueues = append(releasedQueues, l.queues...)
-			}
+			release(m.kindLimits.limitersByQueue[queue][a.Kind])
 		}
 	}
 	m.addLimiters(slices.DeleteFunc(announcements, func(a limitAnnouncement) bool { return counts[a] == 0 }))
@@ -59,7 +65,8 @@ func (m *Machine) updateKindLimits(before, after *Session) {
 func (m *Machine) loadKindLimits() {
 	var announcements []limitAnnouncement
 	for _, s := range m.sessions.all() {
-		for _, a := range announcementsOf(&s.rec.Session) {
+		s.announcements = announcementsOf(s)
+		for _, a := range s.announcements {
 			m.kindLimits.sessionCounts[a]++
 			if m.kindLimits.sessionCounts[a] == 1 {
 				announcements = append(announcements, a)
@@ -84,11 +91,17 @@ func (m *Machine) addLimiters(announcements []limitAnnouncement) {
 			}
 			l.fullAt = max(l.fullAt, fullAt)
 		}
+		for _, a := range l.announcements {
+			x.limiterByDefinition[a.limitDefinition] = l
+		}
 		x.awaitNextToken(l, m.now)
 	}
 }
 
 func (m *Machine) removeLimiter(l *kindLimiter) {
+	for _, a := range l.announcements {
+		delete(m.kindLimits.limiterByDefinition, a.limitDefinition)
+	}
 	m.kindLimits.setNextTokenAt(l, 0)
 	for _, queue := range l.queues {
 		m.setLimiter(queue, l.Kind, nil)

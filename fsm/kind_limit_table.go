@@ -71,10 +71,16 @@ func (l KindLimit) stricter(other KindLimit) KindLimit {
 	return l
 }
 
+// limitDefinition is a limit with the number of the token whose sessions announce it.
+type limitDefinition struct {
+	KindLimit
+	token uint64
+}
+
 // limitAnnouncement is a limit with the queues of the sessions that announce it. The workers of one
 // deployment make equal announcements.
 type limitAnnouncement struct {
-	KindLimit
+	limitDefinition
 	joinedQueues string // sorted, and joined with nameSeparator
 }
 
@@ -84,7 +90,8 @@ const nameSeparator = "\x00"
 func (a limitAnnouncement) queues() []string { return strings.Split(a.joinedQueues, nameSeparator) }
 
 // announcementsOf returns the announcements of a session, or none if it has closed.
-func announcementsOf(s *Session) (all []limitAnnouncement) {
+func announcementsOf(state *sessionState) (all []limitAnnouncement) {
+	s := &state.rec.Session
 	if len(s.Limits) == 0 || len(s.Queues) == 0 || s.Ending != CauseNone {
 		return nil
 	}
@@ -95,7 +102,7 @@ func announcementsOf(s *Session) (all []limitAnnouncement) {
 	slices.Sort(queues)
 	joined := strings.Join(queues, nameSeparator)
 	for _, limit := range s.Limits {
-		all = append(all, limitAnnouncement{limit, joined})
+		all = append(all, limitAnnouncement{limitDefinition{limit, state.token}, joined})
 	}
 	return all
 }
@@ -145,10 +152,12 @@ func (l *kindLimiter) holdReason(now int64) HoldReason {
 }
 
 // groupIntoLimiters returns a limiter for each group of announcements that are connected by a shared
-// kind and queue, in no particular order. It sets neither their counts nor their times.
+// definition, or kind and queue, in no particular order. It sets neither their counts nor their times.
 func groupIntoLimiters(announcements []limitAnnouncement) (limiters []*kindLimiter) {
 	indexesByScope := make(map[KeyScope][]int)
+	indexesByDefinition := make(map[limitDefinition][]int)
 	for i, a := range announcements {
+		indexesByDefinition[a.limitDefinition] = append(indexesByDefinition[a.limitDefinition], i)
 		for _, queue := range a.queues() {
 			scope := KeyScope{Queue: queue, Kind: a.Kind}
 			indexesByScope[scope] = append(indexesByScope[scope], i)
@@ -165,6 +174,8 @@ func groupIntoLimiters(announcements []limitAnnouncement) (limiters []*kindLimit
 			a := announcements[pending[0]]
 			l.KindLimit = l.stricter(a.KindLimit)
 			l.announcements = append(l.announcements, a)
+			pending = append(pending, indexesByDefinition[a.limitDefinition]...)
+			delete(indexesByDefinition, a.limitDefinition)
 			for _, queue := range a.queues() {
 				scope := KeyScope{Queue: queue, Kind: a.Kind}
 				if connected, isNew := indexesByScope[scope]; isNew {
@@ -202,19 +213,21 @@ type kindLimitTable struct {
 	fullAtByScope ordered.Map[string, int64]
 
 	// The remaining fields are indexes, which snapshots omit.
-	refillingBuckets ordered.Set[keyDeadline] // fullAtByScope by time; the key is a kind
-	sessionCounts    map[limitAnnouncement]int
-	limitersByQueue  map[string]map[string]*kindLimiter // by queue and kind; no inner map is empty
-	emptyLimiters    ordered.Set[keyDeadline]           // by the time of their next token, their first queue and their kind
+	refillingBuckets    ordered.Set[keyDeadline] // fullAtByScope by time; the key is a kind
+	sessionCounts       map[limitAnnouncement]int
+	limitersByQueue     map[string]map[string]*kindLimiter // by queue and kind; no inner map is empty
+	limiterByDefinition map[limitDefinition]*kindLimiter
+	emptyLimiters       ordered.Set[keyDeadline] // by the time of their next token, their first queue and their kind
 }
 
 func newKindLimitTable() kindLimitTable {
 	return kindLimitTable{
-		fullAtByScope:    ordered.NewMap[string, int64](),
-		refillingBuckets: newKeyDeadlineSet(),
-		sessionCounts:    make(map[limitAnnouncement]int),
-		limitersByQueue:  make(map[string]map[string]*kindLimiter),
-		emptyLimiters:    newKeyDeadlineSet(),
+		fullAtByScope:       ordered.NewMap[string, int64](),
+		refillingBuckets:    newKeyDeadlineSet(),
+		sessionCounts:       make(map[limitAnnouncement]int),
+		limitersByQueue:     make(map[string]map[string]*kindLimiter),
+		limiterByDefinition: make(map[limitDefinition]*kindLimiter),
+		emptyLimiters:       newKeyDeadlineSet(),
 	}
 }
 

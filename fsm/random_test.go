@@ -47,6 +47,7 @@ func (w *logChecker) checkEvents(tb reporter, events []Event) {
 				tb.Fatalf("S4: task %d ended twice in generation %d", k[0], k[1])
 			}
 			w.finished[k] = true
+			delete(w.followUps, fmt.Sprint(e.Task.ID, 0, "ended"))
 		case e.Kind == TaskSubmitted && e.Task.Extras != nil:
 			w.checkFollowUp(tb, e.Task)
 		}
@@ -55,7 +56,7 @@ func (w *logChecker) checkEvents(tb reporter, events []Event) {
 
 // checkFollowUp checks that each follow-up is submitted only once. The task's kind identifies the
 // trigger of the follow-up. Those of the kind "completed" are exempt, because a completion may
-// request any number of them.
+// request any number of them. Those of the kind "ended" follow each generation of their task.
 func (w *logChecker) checkFollowUp(tb reporter, t *Task) {
 	x := t.Extras
 	if x.Follows|x.FollowsBatch == 0 || t.Kind == "completed" {

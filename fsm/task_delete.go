@@ -45,7 +45,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 func (m *Machine) deleteTask(q *queueState, t *Task) {
 	m.workBudget--
 	if owesFollowUps(t) {
-		m.submitNextFollowUps(t, len(t.Extras.FollowUp))
+		m.submitNextFollowUps(t, int(t.Extras.OwedFollowUps))
 		t, _ = m.tasks.Get(t.ID)
 	}
 	if r := m.requestOf(t); r != nil && !m.atLevel(feature.KeptKeys) {

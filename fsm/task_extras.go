@@ -38,6 +38,7 @@ type taskOrigin struct {
 	// replacedBy is set if the new task preserves a submit that a debounce overwrites in that task. The
 	// submit's request id keeps referring to that task.
 	replacedBy uint64
+	trigger    *fsmpb.EndingRecord // see RareExtras.Trigger
 	// fallbackQueue receives the task if the queue in its spec cannot be created. It may be nil if
 	// the caller has already checked that creating that queue will succeed.
 	fallbackQueue *queueState
@@ -80,7 +81,7 @@ func (m *Machine) newExtras(spec *fsmpb.TaskSpec, q *queueState, from *taskOrigi
 		Batch:         from.batch, Follows: from.predecessorID, Called: from.isChildTask, Nested: from.sharesWorkflowKeyOrder, Waiting: from.waitsForGroupLimit,
 		Depth: from.depth, FanOut: from.fanOut, CancelSignal: from.cancelSignal, Blobs: blobs,
 		Schedule: from.schedule, FireTime: from.fireTime,
-		OnSuccess: spec.GetOnSuccess(), OnDead: spec.GetOnDead(), FollowUp: spec.GetFollowUp(), ReplacedBy: from.replacedBy,
+		OnSuccess: spec.GetOnSuccess(), OnDead: spec.GetOnDead(), FollowUp: spec.GetFollowUp(), ReplacedBy: from.replacedBy, Trigger: from.trigger,
 		Broadcast: record.BroadcastFromSpec(spec.GetBroadcast()),
 	}
 	if parents > 0 {

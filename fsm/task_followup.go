@@ -33,11 +33,20 @@ func (m *Machine) submitTaskFollowUps(q *queueState, t *Task, maker uint64, next
 	if len(next) == 0 {
 		return
 	}
-	m.submitFollowUps(q, &taskOrigin{predecessorID: t.ID, creatorToken: maker}, next)
+	from := &taskOrigin{predecessorID: t.ID, creatorToken: maker}
+	if t.State != Succeeded && m.atLevel(feature.EndCallbacks) {
+		from.trigger = endingOf(t)
+	}
+	m.submitFollowUps(q, from, next)
 	m.limitGrowth(t, next)
 	if m.atLevel(feature.Workflows) {
 		m.replacePinOnTask(t.ID, pinWhileUnfinished, noPin)
 	}
+}
+
+// endingOf returns what a callback stores about the finished task t.
+func endingOf(t *Task) *fsmpb.EndingRecord {
+	return &fsmpb.EndingRecord{State: uint32(t.State), Reason: t.Reason, Kind: t.Kind, RequestId: t.RequestID}
 }
 
 // canAddFollowUpQueues reports whether the queues of these follow-up tasks exist or can be created.
@@ -65,10 +74,14 @@ func clearTaskIdentity(spec *fsmpb.TaskSpec) {
 }
 
 // takeFollowUps returns the follow-ups of t, which has just finished. It removes them from t, so
-// that they are not submitted again. t must be a copy of the stored task.
+// that they are not submitted again. It also makes t owe its callbacks for every ending. t must be a
+// copy of the stored task.
 func takeFollowUps(t *Task) []*fsmpb.TaskSpec {
 	if t.IsBlocked() {
 		t.EditExtras().Waiting = false
+	}
+	if n := len(t.Extras.FollowUp); n > 0 {
+		t.EditExtras().OwedFollowUps = uint32(n)
 	}
 	var specs []*fsmpb.TaskSpec
 	switch {

@@ -6,15 +6,15 @@ import (
 	"github.com/taskraft/taskraft/fsm/internal/ordered"
 )
 
-// A task's callbacks for every ending (RareExtras.FollowUp) are submitted once, after the task has
-// finished in any state (S61). Unlike a completion, a purge or an expiry can finish millions of tasks
+// A task's callbacks for every ending (RareExtras.FollowUp) are submitted once each time that the task
+// finishes, in any state (S61). Unlike a completion, a purge or an expiry can finish millions of tasks
 // faster than workers run their callbacks. Those callbacks would double the state, and every later
 // task of their queue would wait behind them.
 //
 // A callback therefore stays in the record of its finished task while MaxReadyCallbacks callbacks of
 // its queue and kind are Ready. Otherwise it is submitted right after the command that has finished
 // the task. Retention keeps such a record, and a deletion submits its callbacks first. If the task is
-// retried meanwhile, they wait for its next ending.
+// retried meanwhile, only its next ending is reported.
 
 // MaxReadyCallbacks is the number of Ready callbacks of one queue and kind from which further callbacks
 // for every ending wait in the records of their tasks.
@@ -42,7 +42,12 @@ func (x *followUpIndex) hasWork() bool { return x.openLines.Len() > 0 }
 
 // owesFollowUps reports whether t has finished, and has callbacks for every ending left to submit.
 func owesFollowUps(t *Task) bool {
-	return t.State.Terminal() && !t.Extras.IsPlain() && len(t.Extras.FollowUp) > 0
+	return t.State.Terminal() && !t.Extras.IsPlain() && t.Extras.OwedFollowUps > 0
+}
+
+// owedFollowUps returns the callbacks that the finished task t has left to submit.
+func owedFollowUps(t *Task) []*fsmpb.TaskSpec {
+	return t.Extras.FollowUp[len(t.Extras.FollowUp)-int(t.Extras.OwedFollowUps):]
 }
 
 // countFollowUps adds t to the index of callbacks if sign is 1, and removes it if sign is -1.
@@ -51,7 +56,7 @@ func (m *Machine) countFollowUps(q *queueState, t *Task, sign int) {
 	switch {
 	case owesFollowUps(t):
 		q.owingFollowUpCount += int64(sign)
-		next := t.Extras.FollowUp[0]
+		next := owedFollowUps(t)[0]
 		x.changeLine(KeyScope{Queue: queueName(next.GetQueue()), Kind: next.GetKind()}, func(line *followUpLine) {
 			if sign > 0 {
 				line.taskIDs.Add(t.ID)
@@ -99,11 +104,11 @@ func (m *Machine) submitOwedFollowUps() {
 // submitNextFollowUps submits the first n of the callbacks that the finished task old owes, and returns
 // old's queue.
 func (m *Machine) submitNextFollowUps(old *Task, n int) *queueState {
-	q, specs := m.queueStates[old.Queue], old.Extras.FollowUp
-	m.submitFollowUps(q, &taskOrigin{predecessorID: old.ID, creatorToken: old.Maker}, specs[:n])
-	m.limitGrowth(old, specs[:n])
+	q, specs := m.queueStates[old.Queue], owedFollowUps(old)[:n]
+	m.submitFollowUps(q, &taskOrigin{predecessorID: old.ID, creatorToken: old.Maker, trigger: endingOf(old)}, specs)
+	m.limitGrowth(old, specs)
 	t := *old
-	t.EditExtras().FollowUp = append([]*fsmpb.TaskSpec(nil), specs[n:]...)
+	t.EditExtras().OwedFollowUps -= uint32(n)
 	m.put(q, old, &t)
 	m.retention.indexQueue(q)
 	return q

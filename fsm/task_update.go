@@ -131,7 +131,7 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	}
 	t, o := new(*old), *old.Options
 	o.Queue = q.rec.name
-	if q != from && t.Extras != nil && t.Extras.UniqueKey != "" && m.atLevel(feature.KeyScopes) {
+	if hasKey := t.RequestID != "" || (t.Extras != nil && t.Extras.UniqueKey != ""); q != from && hasKey && m.atLevel(feature.KeyScopes) {
 		keepKeyScope(t, o.Queue)
 	}
 	o.Priority = firstSet(c.Priority, nil, o.Priority)
@@ -185,8 +185,8 @@ func (m *Machine) applyChange(old *Task, c *fsmpb.Change) {
 	m.emit(Event{Kind: TaskUpdated, Task: t, Changed: Changed(set), Name: from.rec.name})
 }
 
-// keepKeyScope lets t keep the scope of its unique key, before it moves to another queue. t must be a
-// modifiable copy of the stored task.
+// keepKeyScope lets t keep the scope of its unique key and request id, before it moves to another queue. t
+// must be a modifiable copy of the stored task.
 func keepKeyScope(t *Task, destination string) {
 	keyQueue := t.KeyScope().Queue
 	if keyQueue == destination {

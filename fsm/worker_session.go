@@ -110,6 +110,8 @@ type sessionRecord struct {
 
 // sessionState is a session in memory: its record and the attempts that it holds.
 type sessionState struct {
+	announcements []limitAnnouncement // as kindLimitTable.sessionCounts has counted them
+
 	rec           *sessionRecord
 	taskIDByFence index.FenceList
 	// exclusiveAttemptCount is the number of the session's attempts that must run alone: 0 or 1.
@@ -227,7 +229,7 @@ func (m *Machine) attachProcessToSession(s *sessionState, c *fsmpb.OpenSession) 
 	m.setSessionQueues(s, c.GetQueues())
 	rec.App, rec.Schedules = c.GetApp(), c.GetSchedules()
 	rec.Limits = KindLimitsFromProto(c.GetLimits())
-	m.updateDeclarations(&before, &rec.Session)
+	m.updateDeclarations(s, &before)
 	if m.broadcasts.openToNewWorkers.Len() > 0 {
 		m.joinOpenBroadcasts(s)
 	}
@@ -238,9 +240,9 @@ func (m *Machine) attachProcessToSession(s *sessionState, c *fsmpb.OpenSession) 
 }
 
 // updateDeclarations applies a change of a session, or its end, to the schedules and limits that it declares.
-func (m *Machine) updateDeclarations(before, after *Session) {
-	m.updateSchedulesOfSession(before, after)
-	m.updateKindLimits(before, after)
+func (m *Machine) updateDeclarations(s *sessionState, before *Session) {
+	m.updateSchedulesOfSession(before, &s.rec.Session)
+	m.updateKindLimits(s)
 }
 
 // reconcileAttempts compares the fences that a process lists as running with those that its session
@@ -308,7 +310,7 @@ func (m *Machine) updateSession(c *fsmpb.UpdateSession) Result {
 	if len(c.GetQueues()) > 0 {
 		before := s.rec.Session
 		m.setSessionQueues(s, c.GetQueues())
-		m.updateDeclarations(&before, &s.rec.Session)
+		m.updateDeclarations(s, &before)
 	}
 	if c.GetDraining() && !s.rec.Draining {
 		m.sessions.edit(s).Draining = true

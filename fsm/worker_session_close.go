@@ -45,7 +45,7 @@ func (m *Machine) markSessionClosed(s *sessionState, cause Cause) {
 		m.removePushAddressesOfWorker(s.rec.Worker, false)
 	}
 	m.emit(Event{Kind: SessionClosed, Cause: cause, Session: s.rec.ID, Name: s.rec.Worker})
-	m.updateDeclarations(&before, &s.rec.Session)
+	m.updateDeclarations(s, &before)
 }
 
 // requeueTasksOfClosedSession returns at most n tasks of a closed session to their queues, in fence order, and

@@ -47,7 +47,7 @@ func queueInUseError(name string, counts []uint64) error {
 	meta := map[string]string{"queue": name}
 	var obstacles []string
 	for i, x := range [...]struct{ key, text string }{
-		{"unfinished", "unfinished tasks: %d (purge the queue, kill its tasks, or wait)"},
+		{"unfinished", "unfinished tasks: %d (purge the queue, kill its tasks, or wait; a task also counts until its follow_up is submitted)"},
 		{"schedules", "schedules that submit to it: %d (delete or change them)"},
 		{"records", "records of finished tasks: %d (they can be deleted with the queue)"},
 		{"children", "child tasks whose results unfinished workflows still read: %d (wait for those, or cancel them)"},

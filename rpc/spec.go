@@ -151,7 +151,12 @@ func (v *violations) parseDependencies(in *taskraftv1.TaskSpec, out *fsmpb.TaskS
 // is rejected here.
 func (s *Server) parseFollowUps(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
 	for i, spec := range in {
-		if !s.checkNoBlobs(v, field+"["+strconv.Itoa(i)+"].", "a follow-up", spec) {
+		at := field + "[" + strconv.Itoa(i) + "]."
+		if name := firstCallbackOption(spec); name != "" {
+			v.add(at+name, "a follow-up cannot have follow-ups of its own")
+			return nil
+		}
+		if !s.checkNoBlobs(v, at, "a follow-up", spec) {
 			return nil
 		}
 	}
@@ -161,9 +166,22 @@ func (s *Server) parseFollowUps(v *violations, field string, in []*taskraftv1.Ta
 	return s.parseSpawned(v, field, in)
 }
 
+// firstCallbackOption returns the name of the first option in which a spec has callbacks, or "".
+func firstCallbackOption(spec *taskraftv1.TaskSpec) string {
+	switch {
+	case len(spec.GetOnSuccess()) > 0:
+		return "on_success"
+	case len(spec.GetOnDead()) > 0:
+		return "on_dead"
+	case len(spec.GetFollowUp()) > 0:
+		return "follow_up"
+	}
+	return ""
+}
+
 // parseSpawned validates and converts tasks that another task submits: follow-ups (submitted when a
 // task or batch finishes) and the child tasks of workflows. Such a task cannot have a request id, a
-// unique key, dependencies or follow-ups of its own.
+// unique key or dependencies.
 func (s *Server) parseSpawned(v *violations, field string, in []*taskraftv1.TaskSpec) []*fsmpb.TaskSpec {
 	if len(in) == 0 {
 		return nil
@@ -183,8 +201,6 @@ func (s *Server) parseSpawned(v *violations, field string, in []*taskraftv1.Task
 			v.add(at+"unique_key", "not allowed in a follow-up, whose submit cannot be rejected")
 		case len(spec.GetAfter())+len(spec.GetAfterItems()) > 0:
 			v.add(at+"after", "a follow-up cannot have dependencies")
-		case len(spec.GetOnSuccess())+len(spec.GetOnDead())+len(spec.GetFollowUp()) > 0:
-			v.add(at+"on_success", "a follow-up cannot have follow-ups of its own")
 		default:
 			size += proto.Size(spec)
 			out[i] = s.parseSpec(v, at, spec)

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -103,17 +104,36 @@ const (
 // toAPIInput is the inputConverter for a task that preceded t, such as a dependency. It marks the
 // input as unavailable if its record is gone, or if t may not read it.
 func toAPIInput(m *fsm.Machine, t *fsm.Task, id uint64, in *fsm.Task) *taskraftv1.Input {
-	switch {
-	case in == nil:
-		return &taskraftv1.Input{Id: id, Unavailable: inputDeleted}
-	case !m.MayRead(t, in):
-		return &taskraftv1.Input{Id: id, Unavailable: inputForbidden}
+	out := &taskraftv1.Input{Id: id, Unavailable: inputDeleted}
+	if in != nil {
+		if !m.MayRead(t, in) {
+			return &taskraftv1.Input{Id: id, Unavailable: inputForbidden}
+		}
+		out = toAPIInputOutcome(in)
+		out.Payload = in.Payload
+		out.PayloadBlob = in.Blobs().GetPayload()
+		out.ContentType = in.ContentType
 	}
-	out := toAPIInputOutcome(in)
-	out.Payload = in.Payload
-	out.PayloadBlob = in.Blobs().GetPayload()
-	out.ContentType = in.ContentType
+	if t.Extras.Trigger != nil {
+		showTrigger(out, t, in)
+	}
 	return out
+}
+
+// showTrigger makes the input of a callback describe the ending that has submitted the callback, although
+// the task may have been retried or deleted since. in is the task's record, or nil.
+func showTrigger(out *taskraftv1.Input, callback, in *fsm.Task) {
+	ending := callback.Extras.Trigger
+	out.State, out.Reason, out.Kind, out.RequestId = taskraftv1.TaskState(ending.State), ending.Reason, ending.Kind, ending.RequestId
+	if in == nil || (in.State.Terminal() && in.FinishedAt <= callback.SubmittedAt) {
+		return
+	}
+	out.Result, out.ResultBlob, out.ResultContentType, out.Error = nil, "", "", ""
+	for _, attempt := range in.Ended {
+		if attempt.At <= callback.SubmittedAt {
+			out.Error = cmp.Or(attempt.Error, out.Error)
+		}
+	}
 }
 
 // toAPIChildInput is the inputConverter for a child task of the workflow t, and returns its outcome.

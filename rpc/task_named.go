@@ -44,7 +44,7 @@ func (v *violations) parseName(ctx context.Context, req *taskraftv1.GetTaskReque
 }
 
 func (q *nameSearch) isInScope(t *fsm.Task) bool {
-	return (q.scope.Queue == "" || q.scope.Queue == t.Queue) && (!q.scope.HasKind || q.scope.Kind == t.Kind) && q.isVisible(t)
+	return (q.scope.Queue == "" || q.scope.Queue == t.KeyScope().Queue) && (!q.scope.HasKind || q.scope.Kind == t.Kind) && q.isVisible(t)
 }
 
 func (q *nameSearch) add(t *fsm.Task) {
@@ -73,7 +73,7 @@ func (s *Server) findNamedTask(ctx context.Context, o leader.ReadOptions, q *nam
 				removedIDs = append(removedIDs, id)
 			}
 		}
-		for t := range m.Find(&fsmpb.TaskFilter{Queue: q.scope.Queue, Kind: q.scope.Kind}, 0, fsm.WithRequestID(q.name)) {
+		for t := range m.Find(&fsmpb.TaskFilter{Kind: q.scope.Kind}, 0, fsm.WithRequestID(q.name)) {
 			q.add(t)
 			if len(q.found) > maxPageSize { // a name that is reused after each window
 				break
@@ -119,7 +119,7 @@ func (q *nameSearch) check(isComplete bool) error {
 	metadata := map[string]string{"request_id": fsm.Clip(q.name, maxIDBytes)}
 	var scopes []fsm.KeyQuery
 	for _, t := range q.found {
-		if scope := (fsm.KeyQuery{Queue: t.Queue, Kind: t.Kind}); !slices.Contains(scopes, scope) {
+		if scope := (fsm.KeyQuery{}.In(t.KeyScope())); !slices.Contains(scopes, scope) {
 			scopes = append(scopes, scope)
 		}
 	}

@@ -1,6 +1,7 @@
 package rpc_test
 
 import (
+	"fmt"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -40,8 +41,9 @@ func TestNameOutlastsItsKeyAndTheState(t *testing.T) {
 	if ids := listIDs(t, m, `request_id="order 17"`); len(ids) != 2 || ids[0] != newer || ids[1] != archived {
 		t.Errorf("the filter has found %v", ids)
 	}
-	wantNamed(t, m, byName, move(t, m, newer, "mail"))
-	if got := pullTask(t, m, "w", 1, "mail").GetRequestId(); got != "order 17" {
+	byName.Queue = "mail"
+	wantNamed(t, m, byName, move(t, m, newer, "slow"))
+	if got := pullTask(t, m, "w", 1, "slow").GetRequestId(); got != "order 17" {
 		t.Errorf("the assignment has the name %q", got)
 	}
 }
@@ -67,4 +69,40 @@ func TestNameNeedsOneVisibleScope(t *testing.T) {
 	wantStatus(t, err, codes.NotFound, reason.TaskNotFound, "")
 	_, err = k.GetTask(t.Context(), &taskraftv1.GetTaskRequest{RequestId: "17", Id: own})
 	wantStatus(t, err, codes.InvalidArgument, reason.InvalidField, "request_id")
+}
+
+func TestCallbackKeepsItsEnding(t *testing.T) {
+	m, ctx := startMaster(t), t.Context()
+	callback := []*spec{{Queue: "hooks"}}
+	id := submit(t, m, &spec{Kind: "export", RequestId: "job-7", OnDead: callback, FollowUp: callback})
+	wantInput := func(callback uint64, want string) {
+		t.Helper()
+		page, err := m.ListInputs(ctx, &taskraftv1.ListInputsRequest{Id: callback})
+		if err != nil || len(page.GetInputs()) != 1 {
+			t.Fatalf("got %v, %v", page, err)
+		}
+		in := page.GetInputs()[0]
+		got := fmt.Sprintf("%s %s %s|%s|%s|%s|%s", in.GetKind(), in.GetRequestId(), in.GetState(), in.GetReason(), in.GetError(), in.GetResult(), in.GetUnavailable())
+		if got != "export job-7 "+want {
+			t.Errorf("callback %d: got %q, want %q", callback, got, want)
+		}
+	}
+	failure := &taskraftv1.Failure{Task: id, Fence: pullTask(t, m, "w", 1, "default").GetFence(), Error: "no disk", Permanent: true}
+	if _, err := m.FailTask(ctx, &taskraftv1.FailTaskRequest{WorkerId: "w", BootId: "w-boot", Failure: failure}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.RetryTask(ctx, &taskraftv1.RetryTaskRequest{Id: id}); err != nil {
+		t.Fatal(err)
+	}
+	wantInput(id+2, "DEAD|permanent|no disk||")
+
+	complete(t, m, "w", id, pullTask(t, m, "w", 2, "default").GetFence(), "done")
+	wantInput(id+1, "DEAD|permanent|no disk||")
+	wantInput(id+2, "DEAD|permanent|no disk||")
+	wantInput(id+3, "SUCCEEDED|||done|")
+
+	if _, err := m.DeleteTask(ctx, &taskraftv1.DeleteTaskRequest{Id: id}); err != nil {
+		t.Fatal(err)
+	}
+	wantInput(id+3, "SUCCEEDED||||deleted")
 }

@@ -201,6 +201,10 @@ func (s *Server) parseChildSpec(v *violations, field string, in *taskraftv1.Task
 		v.add(field, "a child task cannot have a unique_key or a request_id: its name in the workflow already ensures that it is submitted once")
 		return nil
 	}
+	if name := firstCallbackOption(in); name != "" && s.isBelowLevel(v, feature.EndCallbacks) {
+		v.add(field+"."+name, "%s", featureLevelMessage(feature.EndCallbacks, "a callback of a child task"))
+		return nil
+	}
 	out := s.parseSpawned(v, field, []*taskraftv1.TaskSpec{in})
 	if out[0] != nil {
 		setFollowUpContexts([]*taskraftv1.TaskSpec{in}, out, traceContext{})

@@ -308,3 +308,23 @@ func TestReportHandlersTreatsOtherQueuesAsFinished(t *testing.T) {
 		t.Errorf("got %v, %v, want only task %d", got, err, foreign)
 	}
 }
+
+func TestChildTaskHasCallbacks(t *testing.T) {
+	k := startKeyedMaster(t)
+	worker := k.dialWithTokenCert(k.createToken("worker", "work:default", "submit:payments"))
+	order := submit(t, k.testMaster, &spec{})
+	a := pullSteps(t, worker, 1)
+	call := func(callbackQueue string) []*taskraftv1.Park {
+		child := &spec{Queue: "payments", FollowUp: []*spec{{Queue: callbackQueue, Kind: "ended"}}}
+		return []*taskraftv1.Park{{Kind: taskraftv1.StepKind_STEP_CALL, Name: "charge", Call: child}}
+	}
+	_, err := worker.StartWaits(t.Context(), &taskraftv1.StartWaitsRequest{WorkerId: "w1", BootId: "b", Task: order, Fence: a.GetFence(), Start: call("other")})
+	wantStatus(t, err, codes.PermissionDenied, reason.NoRight, "")
+	suspend(t, worker, a, call("payments")...)
+	if _, err := k.CancelTask(t.Context(), &taskraftv1.CancelTaskRequest{Id: order}); err != nil {
+		t.Fatal(err)
+	}
+	if ids := listIDs(t, k.testMaster, "kind=ended state=READY"); len(ids) != 1 {
+		t.Errorf("the cancelled child has the callbacks %v, want one", ids)
+	}
+}

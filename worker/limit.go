@@ -53,7 +53,7 @@ func (c *Config) resolveLimits() error {
 	for _, kind := range slices.Sorted(maps.Keys(limits)) {
 		err := limits[kind].validate()
 		if c.Handlers[kind] == nil && c.Default == nil {
-			err = errors.New("the worker has no handler for that kind")
+			err = fmt.Errorf("the worker has no handler for that kind, only for %q", slices.Sorted(maps.Keys(c.Handlers)))
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("limit of kind %q: %w", kind, err))

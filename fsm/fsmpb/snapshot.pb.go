@@ -930,6 +930,75 @@ func (x *Relisting) GetNew() int64 {
 	return 0
 }
 
+// EndingRecord describes how a task has finished. It outlasts a retry or a deletion of that task.
+type EndingRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	State         uint32                 `protobuf:"varint,1,opt,name=state,proto3" json:"state,omitempty"` // fsm.State
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
+	RequestId     string                 `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndingRecord) Reset() {
+	*x = EndingRecord{}
+	mi := &file_snapshot_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndingRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndingRecord) ProtoMessage() {}
+
+func (x *EndingRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndingRecord.ProtoReflect.Descriptor instead.
+func (*EndingRecord) Descriptor() ([]byte, []int) {
+	return file_snapshot_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *EndingRecord) GetState() uint32 {
+	if x != nil {
+		return x.State
+	}
+	return 0
+}
+
+func (x *EndingRecord) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *EndingRecord) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *EndingRecord) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
 // DeferralRecord is a Deferral as a task stores it.
 type DeferralRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -945,7 +1014,7 @@ type DeferralRecord struct {
 
 func (x *DeferralRecord) Reset() {
 	*x = DeferralRecord{}
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -957,7 +1026,7 @@ func (x *DeferralRecord) String() string {
 func (*DeferralRecord) ProtoMessage() {}
 
 func (x *DeferralRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -970,7 +1039,7 @@ func (x *DeferralRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeferralRecord.ProtoReflect.Descriptor instead.
 func (*DeferralRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeferralRecord) GetWhat() *Deferral {
@@ -1029,7 +1098,7 @@ type RestoreRecord struct {
 
 func (x *RestoreRecord) Reset() {
 	*x = RestoreRecord{}
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1110,7 @@ func (x *RestoreRecord) String() string {
 func (*RestoreRecord) ProtoMessage() {}
 
 func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1123,7 @@ func (x *RestoreRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRecord.ProtoReflect.Descriptor instead.
 func (*RestoreRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RestoreRecord) GetAt() int64 {
@@ -1106,7 +1175,7 @@ type ArchiveRecord struct {
 
 func (x *ArchiveRecord) Reset() {
 	*x = ArchiveRecord{}
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1187,7 @@ func (x *ArchiveRecord) String() string {
 func (*ArchiveRecord) ProtoMessage() {}
 
 func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1200,7 @@ func (x *ArchiveRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveRecord.ProtoReflect.Descriptor instead.
 func (*ArchiveRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ArchiveRecord) GetRetain() int64 {
@@ -1220,7 +1289,7 @@ type ValueOwner struct {
 
 func (x *ValueOwner) Reset() {
 	*x = ValueOwner{}
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1301,7 @@ func (x *ValueOwner) String() string {
 func (*ValueOwner) ProtoMessage() {}
 
 func (x *ValueOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1314,7 @@ func (x *ValueOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValueOwner.ProtoReflect.Descriptor instead.
 func (*ValueOwner) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ValueOwner) GetBlob() string {
@@ -1302,7 +1371,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1383,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1396,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Erasure) GetTask() uint64 {
@@ -1394,7 +1463,7 @@ type ArchivedTasks struct {
 
 func (x *ArchivedTasks) Reset() {
 	*x = ArchivedTasks{}
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1475,7 @@ func (x *ArchivedTasks) String() string {
 func (*ArchivedTasks) ProtoMessage() {}
 
 func (x *ArchivedTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1488,7 @@ func (x *ArchivedTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivedTasks.ProtoReflect.Descriptor instead.
 func (*ArchivedTasks) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ArchivedTasks) GetTasks() []*ArchivedTask {
@@ -1453,7 +1522,7 @@ type ArchivedTask struct {
 
 func (x *ArchivedTask) Reset() {
 	*x = ArchivedTask{}
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1465,7 +1534,7 @@ func (x *ArchivedTask) String() string {
 func (*ArchivedTask) ProtoMessage() {}
 
 func (x *ArchivedTask) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1478,7 +1547,7 @@ func (x *ArchivedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivedTask.ProtoReflect.Descriptor instead.
 func (*ArchivedTask) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ArchivedTask) GetNumber() uint64 {
@@ -1513,7 +1582,7 @@ type TokenRecord struct {
 
 func (x *TokenRecord) Reset() {
 	*x = TokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1594,7 @@ func (x *TokenRecord) String() string {
 func (*TokenRecord) ProtoMessage() {}
 
 func (x *TokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1607,7 @@ func (x *TokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRecord.ProtoReflect.Descriptor instead.
 func (*TokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TokenRecord) GetNumber() uint64 {
@@ -1612,7 +1681,7 @@ type RemovedTokenRecord struct {
 
 func (x *RemovedTokenRecord) Reset() {
 	*x = RemovedTokenRecord{}
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1693,7 @@ func (x *RemovedTokenRecord) String() string {
 func (*RemovedTokenRecord) ProtoMessage() {}
 
 func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1706,7 @@ func (x *RemovedTokenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedTokenRecord.ProtoReflect.Descriptor instead.
 func (*RemovedTokenRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{16}
+	return file_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemovedTokenRecord) GetName() string {
@@ -1708,7 +1777,7 @@ type DeadRetry struct {
 
 func (x *DeadRetry) Reset() {
 	*x = DeadRetry{}
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1789,7 @@ func (x *DeadRetry) String() string {
 func (*DeadRetry) ProtoMessage() {}
 
 func (x *DeadRetry) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +1802,7 @@ func (x *DeadRetry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadRetry.ProtoReflect.Descriptor instead.
 func (*DeadRetry) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{17}
+	return file_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeadRetry) GetWhat() *RetryDead {
@@ -1802,7 +1871,7 @@ type EndedFence struct {
 
 func (x *EndedFence) Reset() {
 	*x = EndedFence{}
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1814,7 +1883,7 @@ func (x *EndedFence) String() string {
 func (*EndedFence) ProtoMessage() {}
 
 func (x *EndedFence) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +1896,7 @@ func (x *EndedFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedFence.ProtoReflect.Descriptor instead.
 func (*EndedFence) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{18}
+	return file_snapshot_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EndedFence) GetFence() uint64 {
@@ -1907,7 +1976,7 @@ type SupersededResult struct {
 
 func (x *SupersededResult) Reset() {
 	*x = SupersededResult{}
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +1988,7 @@ func (x *SupersededResult) String() string {
 func (*SupersededResult) ProtoMessage() {}
 
 func (x *SupersededResult) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2001,7 @@ func (x *SupersededResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededResult.ProtoReflect.Descriptor instead.
 func (*SupersededResult) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SupersededResult) GetFence() uint64 {
@@ -2079,7 +2148,9 @@ type TaskRecord struct {
 	Unconfirmed         bool             `protobuf:"varint,127,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                                             // level 7: the worker may never have received the attempt that has timed out
 	KeyQueue            string           `protobuf:"bytes,65,opt,name=key_queue,json=keyQueue,proto3" json:"key_queue,omitempty"`                                     // level 8: the queue of unique_key, if the task has left that queue
 	HasSuccessor        bool             `protobuf:"varint,66,opt,name=has_successor,json=hasSuccessor,proto3" json:"has_successor,omitempty"`                        // level 8: a later task has taken unique_key
-	FollowUp            []*TaskSpec      `protobuf:"bytes,67,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`                                     // level 8: the callbacks for every ending that have yet to be submitted
+	FollowUp            []*TaskSpec      `protobuf:"bytes,67,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`                                     // level 8: the callbacks for every ending
+	OwedFollowUps       uint32           `protobuf:"varint,68,opt,name=owed_follow_ups,json=owedFollowUps,proto3" json:"owed_follow_ups,omitempty"`                   // level 8: how many of the last items of follow_up have yet to be submitted
+	Trigger             *EndingRecord    `protobuf:"bytes,69,opt,name=trigger,proto3" json:"trigger,omitempty"`                                                       // level 8: for a callback, the ending that has submitted it
 	Defaults            uint32           `protobuf:"varint,117,opt,name=defaults,proto3" json:"defaults,omitempty"`                                                   // level 8: the fsm.Defaults bits of the options that the submit left unset
 	Saga                uint32           `protobuf:"varint,118,opt,name=saga,proto3" json:"saga,omitempty"`                                                           // level 8: fsm.SagaState
 	AfterKill           uint32           `protobuf:"varint,119,opt,name=after_kill,json=afterKill,proto3" json:"after_kill,omitempty"`                                // level 8: the fsm.State in which a killed task finishes
@@ -2095,7 +2166,7 @@ type TaskRecord struct {
 
 func (x *TaskRecord) Reset() {
 	*x = TaskRecord{}
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2107,7 +2178,7 @@ func (x *TaskRecord) String() string {
 func (*TaskRecord) ProtoMessage() {}
 
 func (x *TaskRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2191,7 @@ func (x *TaskRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecord.ProtoReflect.Descriptor instead.
 func (*TaskRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskRecord) GetId() uint64 {
@@ -2781,6 +2852,20 @@ func (x *TaskRecord) GetFollowUp() []*TaskSpec {
 	return nil
 }
 
+func (x *TaskRecord) GetOwedFollowUps() uint32 {
+	if x != nil {
+		return x.OwedFollowUps
+	}
+	return 0
+}
+
+func (x *TaskRecord) GetTrigger() *EndingRecord {
+	if x != nil {
+		return x.Trigger
+	}
+	return nil
+}
+
 func (x *TaskRecord) GetDefaults() uint32 {
 	if x != nil {
 		return x.Defaults
@@ -2863,7 +2948,7 @@ type StepRecord struct {
 
 func (x *StepRecord) Reset() {
 	*x = StepRecord{}
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2875,7 +2960,7 @@ func (x *StepRecord) String() string {
 func (*StepRecord) ProtoMessage() {}
 
 func (x *StepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2888,7 +2973,7 @@ func (x *StepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepRecord.ProtoReflect.Descriptor instead.
 func (*StepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StepRecord) GetKind() uint32 {
@@ -3069,7 +3154,7 @@ type KeptRecord struct {
 
 func (x *KeptRecord) Reset() {
 	*x = KeptRecord{}
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3081,7 +3166,7 @@ func (x *KeptRecord) String() string {
 func (*KeptRecord) ProtoMessage() {}
 
 func (x *KeptRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3094,7 +3179,7 @@ func (x *KeptRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptRecord.ProtoReflect.Descriptor instead.
 func (*KeptRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *KeptRecord) GetFence() uint64 {
@@ -3208,7 +3293,7 @@ type WaitRecord struct {
 
 func (x *WaitRecord) Reset() {
 	*x = WaitRecord{}
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3220,7 +3305,7 @@ func (x *WaitRecord) String() string {
 func (*WaitRecord) ProtoMessage() {}
 
 func (x *WaitRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3233,7 +3318,7 @@ func (x *WaitRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRecord.ProtoReflect.Descriptor instead.
 func (*WaitRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WaitRecord) GetKind() uint32 {
@@ -3347,7 +3432,7 @@ type BatchRecord struct {
 
 func (x *BatchRecord) Reset() {
 	*x = BatchRecord{}
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3359,7 +3444,7 @@ func (x *BatchRecord) String() string {
 func (*BatchRecord) ProtoMessage() {}
 
 func (x *BatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3372,7 +3457,7 @@ func (x *BatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRecord.ProtoReflect.Descriptor instead.
 func (*BatchRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BatchRecord) GetId() uint64 {
@@ -3556,7 +3641,7 @@ type ChunkRecord struct {
 
 func (x *ChunkRecord) Reset() {
 	*x = ChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3568,7 +3653,7 @@ func (x *ChunkRecord) String() string {
 func (*ChunkRecord) ProtoMessage() {}
 
 func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3581,7 +3666,7 @@ func (x *ChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkRecord.ProtoReflect.Descriptor instead.
 func (*ChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{25}
+	return file_snapshot_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChunkRecord) GetBatch() uint64 {
@@ -3629,7 +3714,7 @@ type ReleaseRecord struct {
 
 func (x *ReleaseRecord) Reset() {
 	*x = ReleaseRecord{}
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3641,7 +3726,7 @@ func (x *ReleaseRecord) String() string {
 func (*ReleaseRecord) ProtoMessage() {}
 
 func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[26]
+	mi := &file_snapshot_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3654,7 +3739,7 @@ func (x *ReleaseRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRecord.ProtoReflect.Descriptor instead.
 func (*ReleaseRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{26}
+	return file_snapshot_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReleaseRecord) GetParent() uint64 {
@@ -3715,7 +3800,7 @@ type BroadcastRecord struct {
 
 func (x *BroadcastRecord) Reset() {
 	*x = BroadcastRecord{}
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3727,7 +3812,7 @@ func (x *BroadcastRecord) String() string {
 func (*BroadcastRecord) ProtoMessage() {}
 
 func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[27]
+	mi := &file_snapshot_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3740,7 +3825,7 @@ func (x *BroadcastRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRecord.ProtoReflect.Descriptor instead.
 func (*BroadcastRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{27}
+	return file_snapshot_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BroadcastRecord) GetSpec() *BroadcastSpec {
@@ -3810,7 +3895,7 @@ type TargetRecord struct {
 
 func (x *TargetRecord) Reset() {
 	*x = TargetRecord{}
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3822,7 +3907,7 @@ func (x *TargetRecord) String() string {
 func (*TargetRecord) ProtoMessage() {}
 
 func (x *TargetRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[28]
+	mi := &file_snapshot_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3835,7 +3920,7 @@ func (x *TargetRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetRecord.ProtoReflect.Descriptor instead.
 func (*TargetRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{28}
+	return file_snapshot_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TargetRecord) GetBroadcast() uint64 {
@@ -3898,7 +3983,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3910,7 +3995,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[29]
+	mi := &file_snapshot_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3923,7 +4008,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{29}
+	return file_snapshot_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *QueueRecord) GetName() string {
@@ -4107,7 +4192,7 @@ type HandlerHoldRecord struct {
 
 func (x *HandlerHoldRecord) Reset() {
 	*x = HandlerHoldRecord{}
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4119,7 +4204,7 @@ func (x *HandlerHoldRecord) String() string {
 func (*HandlerHoldRecord) ProtoMessage() {}
 
 func (x *HandlerHoldRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[30]
+	mi := &file_snapshot_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4132,7 +4217,7 @@ func (x *HandlerHoldRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandlerHoldRecord.ProtoReflect.Descriptor instead.
 func (*HandlerHoldRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{30}
+	return file_snapshot_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HandlerHoldRecord) GetKey() string {
@@ -4175,7 +4260,7 @@ type RoundsRecord struct {
 
 func (x *RoundsRecord) Reset() {
 	*x = RoundsRecord{}
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4187,7 +4272,7 @@ func (x *RoundsRecord) String() string {
 func (*RoundsRecord) ProtoMessage() {}
 
 func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[31]
+	mi := &file_snapshot_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4200,7 +4285,7 @@ func (x *RoundsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundsRecord.ProtoReflect.Descriptor instead.
 func (*RoundsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{31}
+	return file_snapshot_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RoundsRecord) GetPriority() int32 {
@@ -4235,7 +4320,7 @@ type KeyTimeRecord struct {
 
 func (x *KeyTimeRecord) Reset() {
 	*x = KeyTimeRecord{}
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4247,7 +4332,7 @@ func (x *KeyTimeRecord) String() string {
 func (*KeyTimeRecord) ProtoMessage() {}
 
 func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[32]
+	mi := &file_snapshot_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4260,7 +4345,7 @@ func (x *KeyTimeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyTimeRecord.ProtoReflect.Descriptor instead.
 func (*KeyTimeRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{32}
+	return file_snapshot_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *KeyTimeRecord) GetKey() string {
@@ -4335,7 +4420,7 @@ type SessionRecord struct {
 
 func (x *SessionRecord) Reset() {
 	*x = SessionRecord{}
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4347,7 +4432,7 @@ func (x *SessionRecord) String() string {
 func (*SessionRecord) ProtoMessage() {}
 
 func (x *SessionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[33]
+	mi := &file_snapshot_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4360,7 +4445,7 @@ func (x *SessionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRecord.ProtoReflect.Descriptor instead.
 func (*SessionRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{33}
+	return file_snapshot_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SessionRecord) GetId() uint64 {
@@ -4663,7 +4748,7 @@ type StuckHandlerRecord struct {
 
 func (x *StuckHandlerRecord) Reset() {
 	*x = StuckHandlerRecord{}
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4675,7 +4760,7 @@ func (x *StuckHandlerRecord) String() string {
 func (*StuckHandlerRecord) ProtoMessage() {}
 
 func (x *StuckHandlerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[34]
+	mi := &file_snapshot_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4688,7 +4773,7 @@ func (x *StuckHandlerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckHandlerRecord.ProtoReflect.Descriptor instead.
 func (*StuckHandlerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{34}
+	return file_snapshot_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StuckHandlerRecord) GetFence() uint64 {
@@ -4731,7 +4816,7 @@ type StuckNeedsRecord struct {
 
 func (x *StuckNeedsRecord) Reset() {
 	*x = StuckNeedsRecord{}
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4743,7 +4828,7 @@ func (x *StuckNeedsRecord) String() string {
 func (*StuckNeedsRecord) ProtoMessage() {}
 
 func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[35]
+	mi := &file_snapshot_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4756,7 +4841,7 @@ func (x *StuckNeedsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckNeedsRecord.ProtoReflect.Descriptor instead.
 func (*StuckNeedsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{35}
+	return file_snapshot_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *StuckNeedsRecord) GetFence() uint64 {
@@ -4794,7 +4879,7 @@ type WorkerRecord struct {
 
 func (x *WorkerRecord) Reset() {
 	*x = WorkerRecord{}
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4806,7 +4891,7 @@ func (x *WorkerRecord) String() string {
 func (*WorkerRecord) ProtoMessage() {}
 
 func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[36]
+	mi := &file_snapshot_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4819,7 +4904,7 @@ func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerRecord.ProtoReflect.Descriptor instead.
 func (*WorkerRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{36}
+	return file_snapshot_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WorkerRecord) GetWorker() string {
@@ -4881,7 +4966,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4893,7 +4978,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[37]
+	mi := &file_snapshot_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4906,7 +4991,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{37}
+	return file_snapshot_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -4969,7 +5054,7 @@ type CallRecord struct {
 
 func (x *CallRecord) Reset() {
 	*x = CallRecord{}
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4981,7 +5066,7 @@ func (x *CallRecord) String() string {
 func (*CallRecord) ProtoMessage() {}
 
 func (x *CallRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[38]
+	mi := &file_snapshot_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4994,7 +5079,7 @@ func (x *CallRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRecord.ProtoReflect.Descriptor instead.
 func (*CallRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{38}
+	return file_snapshot_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CallRecord) GetSeq() uint64 {
@@ -5030,7 +5115,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5127,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[39]
+	mi := &file_snapshot_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5140,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{39}
+	return file_snapshot_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ClientRecord) GetClient() []byte {
@@ -5099,7 +5184,7 @@ type PushRecord struct {
 
 func (x *PushRecord) Reset() {
 	*x = PushRecord{}
-	mi := &file_snapshot_proto_msgTypes[40]
+	mi := &file_snapshot_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5111,7 +5196,7 @@ func (x *PushRecord) String() string {
 func (*PushRecord) ProtoMessage() {}
 
 func (x *PushRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[40]
+	mi := &file_snapshot_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5124,7 +5209,7 @@ func (x *PushRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRecord.ProtoReflect.Descriptor instead.
 func (*PushRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{40}
+	return file_snapshot_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PushRecord) GetAddr() string {
@@ -5171,7 +5256,7 @@ type MemberRecord struct {
 
 func (x *MemberRecord) Reset() {
 	*x = MemberRecord{}
-	mi := &file_snapshot_proto_msgTypes[41]
+	mi := &file_snapshot_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5183,7 +5268,7 @@ func (x *MemberRecord) String() string {
 func (*MemberRecord) ProtoMessage() {}
 
 func (x *MemberRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[41]
+	mi := &file_snapshot_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5196,7 +5281,7 @@ func (x *MemberRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
 func (*MemberRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{41}
+	return file_snapshot_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MemberRecord) GetMember() *SetMember {
@@ -5255,7 +5340,7 @@ type ScheduleRecord struct {
 
 func (x *ScheduleRecord) Reset() {
 	*x = ScheduleRecord{}
-	mi := &file_snapshot_proto_msgTypes[42]
+	mi := &file_snapshot_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5267,7 +5352,7 @@ func (x *ScheduleRecord) String() string {
 func (*ScheduleRecord) ProtoMessage() {}
 
 func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[42]
+	mi := &file_snapshot_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5280,7 +5365,7 @@ func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRecord.ProtoReflect.Descriptor instead.
 func (*ScheduleRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{42}
+	return file_snapshot_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ScheduleRecord) GetName() string {
@@ -5566,7 +5651,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_snapshot_proto_msgTypes[43]
+	mi := &file_snapshot_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5578,7 +5663,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[43]
+	mi := &file_snapshot_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5591,7 +5676,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{43}
+	return file_snapshot_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RunRecord) GetFireTime() int64 {
@@ -5670,7 +5755,7 @@ type SweepRecord struct {
 
 func (x *SweepRecord) Reset() {
 	*x = SweepRecord{}
-	mi := &file_snapshot_proto_msgTypes[44]
+	mi := &file_snapshot_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5682,7 +5767,7 @@ func (x *SweepRecord) String() string {
 func (*SweepRecord) ProtoMessage() {}
 
 func (x *SweepRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[44]
+	mi := &file_snapshot_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5695,7 +5780,7 @@ func (x *SweepRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweepRecord.ProtoReflect.Descriptor instead.
 func (*SweepRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{44}
+	return file_snapshot_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SweepRecord) GetId() uint64 {
@@ -5836,7 +5921,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_snapshot_proto_msgTypes[45]
+	mi := &file_snapshot_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5848,7 +5933,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[45]
+	mi := &file_snapshot_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5861,7 +5946,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{45}
+	return file_snapshot_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Record) GetKind() isRecord_Kind {
@@ -6210,7 +6295,7 @@ type BlockRecord struct {
 
 func (x *BlockRecord) Reset() {
 	*x = BlockRecord{}
-	mi := &file_snapshot_proto_msgTypes[46]
+	mi := &file_snapshot_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6222,7 +6307,7 @@ func (x *BlockRecord) String() string {
 func (*BlockRecord) ProtoMessage() {}
 
 func (x *BlockRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[46]
+	mi := &file_snapshot_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6235,7 +6320,7 @@ func (x *BlockRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRecord.ProtoReflect.Descriptor instead.
 func (*BlockRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{46}
+	return file_snapshot_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BlockRecord) GetRequests() bool {
@@ -6308,7 +6393,7 @@ type RowsRecord struct {
 
 func (x *RowsRecord) Reset() {
 	*x = RowsRecord{}
-	mi := &file_snapshot_proto_msgTypes[47]
+	mi := &file_snapshot_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6320,7 +6405,7 @@ func (x *RowsRecord) String() string {
 func (*RowsRecord) ProtoMessage() {}
 
 func (x *RowsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[47]
+	mi := &file_snapshot_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6333,7 +6418,7 @@ func (x *RowsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowsRecord.ProtoReflect.Descriptor instead.
 func (*RowsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{47}
+	return file_snapshot_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RowsRecord) GetRequests() bool {
@@ -6373,7 +6458,7 @@ type SpilledRecord struct {
 
 func (x *SpilledRecord) Reset() {
 	*x = SpilledRecord{}
-	mi := &file_snapshot_proto_msgTypes[48]
+	mi := &file_snapshot_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6385,7 +6470,7 @@ func (x *SpilledRecord) String() string {
 func (*SpilledRecord) ProtoMessage() {}
 
 func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[48]
+	mi := &file_snapshot_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6398,7 +6483,7 @@ func (x *SpilledRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpilledRecord.ProtoReflect.Descriptor instead.
 func (*SpilledRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{48}
+	return file_snapshot_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SpilledRecord) GetLike() *TaskRecord {
@@ -6450,7 +6535,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_snapshot_proto_msgTypes[49]
+	mi := &file_snapshot_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6462,7 +6547,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[49]
+	mi := &file_snapshot_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6475,7 +6560,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{49}
+	return file_snapshot_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GroupRecord) GetPiece() []byte {
@@ -6522,7 +6607,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_snapshot_proto_msgTypes[50]
+	mi := &file_snapshot_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6534,7 +6619,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[50]
+	mi := &file_snapshot_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6547,7 +6632,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{50}
+	return file_snapshot_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Group) GetCommon() []*TaskRecord {
@@ -6613,7 +6698,7 @@ type GroupedRecord struct {
 
 func (x *GroupedRecord) Reset() {
 	*x = GroupedRecord{}
-	mi := &file_snapshot_proto_msgTypes[51]
+	mi := &file_snapshot_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6625,7 +6710,7 @@ func (x *GroupedRecord) String() string {
 func (*GroupedRecord) ProtoMessage() {}
 
 func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[51]
+	mi := &file_snapshot_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6638,7 +6723,7 @@ func (x *GroupedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupedRecord.ProtoReflect.Descriptor instead.
 func (*GroupedRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{51}
+	return file_snapshot_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GroupedRecord) GetFirst() uint64 {
@@ -6674,7 +6759,7 @@ type BlobsRecord struct {
 
 func (x *BlobsRecord) Reset() {
 	*x = BlobsRecord{}
-	mi := &file_snapshot_proto_msgTypes[52]
+	mi := &file_snapshot_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6686,7 +6771,7 @@ func (x *BlobsRecord) String() string {
 func (*BlobsRecord) ProtoMessage() {}
 
 func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[52]
+	mi := &file_snapshot_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6699,7 +6784,7 @@ func (x *BlobsRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobsRecord.ProtoReflect.Descriptor instead.
 func (*BlobsRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{52}
+	return file_snapshot_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BlobsRecord) GetPayload() string {
@@ -6743,7 +6828,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_snapshot_proto_msgTypes[53]
+	mi := &file_snapshot_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6755,7 +6840,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[53]
+	mi := &file_snapshot_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6768,7 +6853,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{53}
+	return file_snapshot_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BlobRecord) GetUpload() uint64 {
@@ -6852,7 +6937,7 @@ type BlobChunkRecord struct {
 
 func (x *BlobChunkRecord) Reset() {
 	*x = BlobChunkRecord{}
-	mi := &file_snapshot_proto_msgTypes[54]
+	mi := &file_snapshot_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6864,7 +6949,7 @@ func (x *BlobChunkRecord) String() string {
 func (*BlobChunkRecord) ProtoMessage() {}
 
 func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_proto_msgTypes[54]
+	mi := &file_snapshot_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6877,7 +6962,7 @@ func (x *BlobChunkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobChunkRecord.ProtoReflect.Descriptor instead.
 func (*BlobChunkRecord) Descriptor() ([]byte, []int) {
-	return file_snapshot_proto_rawDescGZIP(), []int{54}
+	return file_snapshot_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BlobChunkRecord) GetId() uint64 {
@@ -6993,7 +7078,13 @@ const file_snapshot_proto_rawDesc = "" +
 	"\x04last\x18\x04 \x01(\x04R\x04last\x12\x12\n" +
 	"\x04next\x18\x05 \x01(\x04R\x04next\x12\x10\n" +
 	"\x03old\x18\x06 \x01(\x03R\x03old\x12\x10\n" +
-	"\x03new\x18\a \x01(\x03R\x03new\"\xb5\x01\n" +
+	"\x03new\x18\a \x01(\x03R\x03new\"o\n" +
+	"\fEndingRecord\x12\x14\n" +
+	"\x05state\x18\x01 \x01(\rR\x05state\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\"\xb5\x01\n" +
 	"\x0eDeferralRecord\x12*\n" +
 	"\x04what\x18\x01 \x01(\v2\x16.taskraft.fsm.DeferralR\x04what\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\x12\x14\n" +
@@ -7084,7 +7175,7 @@ const file_snapshot_proto_rawDesc = "" +
 	"\aoutcome\x18\x03 \x01(\rR\aoutcome\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x03R\x02at\"\xb0\x1a\n" +
+	"\x02at\x18\x06 \x01(\x03R\x02at\"\x8e\x1b\n" +
 	"\n" +
 	"TaskRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
@@ -7204,7 +7295,9 @@ const file_snapshot_proto_rawDesc = "" +
 	"\vunconfirmed\x18\x7f \x01(\bR\vunconfirmed\x12\x1b\n" +
 	"\tkey_queue\x18A \x01(\tR\bkeyQueue\x12#\n" +
 	"\rhas_successor\x18B \x01(\bR\fhasSuccessor\x123\n" +
-	"\tfollow_up\x18C \x03(\v2\x16.taskraft.fsm.TaskSpecR\bfollowUp\x12\x1a\n" +
+	"\tfollow_up\x18C \x03(\v2\x16.taskraft.fsm.TaskSpecR\bfollowUp\x12&\n" +
+	"\x0fowed_follow_ups\x18D \x01(\rR\rowedFollowUps\x124\n" +
+	"\atrigger\x18E \x01(\v2\x1a.taskraft.fsm.EndingRecordR\atrigger\x12\x1a\n" +
 	"\bdefaults\x18u \x01(\rR\bdefaults\x12\x12\n" +
 	"\x04saga\x18v \x01(\rR\x04saga\x12\x1d\n" +
 	"\n" +
@@ -7640,7 +7733,7 @@ func file_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_proto_rawDescData
 }
 
-var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_snapshot_proto_goTypes = []any{
 	(*Meta)(nil),               // 0: taskraft.fsm.Meta
 	(*KindBucketRecord)(nil),   // 1: taskraft.fsm.KindBucketRecord
@@ -7650,166 +7743,168 @@ var file_snapshot_proto_goTypes = []any{
 	(*StartHold)(nil),          // 5: taskraft.fsm.StartHold
 	(*RoomPlace)(nil),          // 6: taskraft.fsm.RoomPlace
 	(*Relisting)(nil),          // 7: taskraft.fsm.Relisting
-	(*DeferralRecord)(nil),     // 8: taskraft.fsm.DeferralRecord
-	(*RestoreRecord)(nil),      // 9: taskraft.fsm.RestoreRecord
-	(*ArchiveRecord)(nil),      // 10: taskraft.fsm.ArchiveRecord
-	(*ValueOwner)(nil),         // 11: taskraft.fsm.ValueOwner
-	(*Erasure)(nil),            // 12: taskraft.fsm.Erasure
-	(*ArchivedTasks)(nil),      // 13: taskraft.fsm.ArchivedTasks
-	(*ArchivedTask)(nil),       // 14: taskraft.fsm.ArchivedTask
-	(*TokenRecord)(nil),        // 15: taskraft.fsm.TokenRecord
-	(*RemovedTokenRecord)(nil), // 16: taskraft.fsm.RemovedTokenRecord
-	(*DeadRetry)(nil),          // 17: taskraft.fsm.DeadRetry
-	(*EndedFence)(nil),         // 18: taskraft.fsm.EndedFence
-	(*SupersededResult)(nil),   // 19: taskraft.fsm.SupersededResult
-	(*TaskRecord)(nil),         // 20: taskraft.fsm.TaskRecord
-	(*StepRecord)(nil),         // 21: taskraft.fsm.StepRecord
-	(*KeptRecord)(nil),         // 22: taskraft.fsm.KeptRecord
-	(*WaitRecord)(nil),         // 23: taskraft.fsm.WaitRecord
-	(*BatchRecord)(nil),        // 24: taskraft.fsm.BatchRecord
-	(*ChunkRecord)(nil),        // 25: taskraft.fsm.ChunkRecord
-	(*ReleaseRecord)(nil),      // 26: taskraft.fsm.ReleaseRecord
-	(*BroadcastRecord)(nil),    // 27: taskraft.fsm.BroadcastRecord
-	(*TargetRecord)(nil),       // 28: taskraft.fsm.TargetRecord
-	(*QueueRecord)(nil),        // 29: taskraft.fsm.QueueRecord
-	(*HandlerHoldRecord)(nil),  // 30: taskraft.fsm.HandlerHoldRecord
-	(*RoundsRecord)(nil),       // 31: taskraft.fsm.RoundsRecord
-	(*KeyTimeRecord)(nil),      // 32: taskraft.fsm.KeyTimeRecord
-	(*SessionRecord)(nil),      // 33: taskraft.fsm.SessionRecord
-	(*StuckHandlerRecord)(nil), // 34: taskraft.fsm.StuckHandlerRecord
-	(*StuckNeedsRecord)(nil),   // 35: taskraft.fsm.StuckNeedsRecord
-	(*WorkerRecord)(nil),       // 36: taskraft.fsm.WorkerRecord
-	(*RequestRecord)(nil),      // 37: taskraft.fsm.RequestRecord
-	(*CallRecord)(nil),         // 38: taskraft.fsm.CallRecord
-	(*ClientRecord)(nil),       // 39: taskraft.fsm.ClientRecord
-	(*PushRecord)(nil),         // 40: taskraft.fsm.PushRecord
-	(*MemberRecord)(nil),       // 41: taskraft.fsm.MemberRecord
-	(*ScheduleRecord)(nil),     // 42: taskraft.fsm.ScheduleRecord
-	(*RunRecord)(nil),          // 43: taskraft.fsm.RunRecord
-	(*SweepRecord)(nil),        // 44: taskraft.fsm.SweepRecord
-	(*Record)(nil),             // 45: taskraft.fsm.Record
-	(*BlockRecord)(nil),        // 46: taskraft.fsm.BlockRecord
-	(*RowsRecord)(nil),         // 47: taskraft.fsm.RowsRecord
-	(*SpilledRecord)(nil),      // 48: taskraft.fsm.SpilledRecord
-	(*GroupRecord)(nil),        // 49: taskraft.fsm.GroupRecord
-	(*Group)(nil),              // 50: taskraft.fsm.Group
-	(*GroupedRecord)(nil),      // 51: taskraft.fsm.GroupedRecord
-	(*BlobsRecord)(nil),        // 52: taskraft.fsm.BlobsRecord
-	(*BlobRecord)(nil),         // 53: taskraft.fsm.BlobRecord
-	(*BlobChunkRecord)(nil),    // 54: taskraft.fsm.BlobChunkRecord
-	nil,                        // 55: taskraft.fsm.SessionRecord.LabelsEntry
-	nil,                        // 56: taskraft.fsm.SessionRecord.SchedulesEntry
-	(*Issuer)(nil),             // 57: taskraft.fsm.Issuer
-	(*Deferral)(nil),           // 58: taskraft.fsm.Deferral
-	(*SetToken)(nil),           // 59: taskraft.fsm.SetToken
-	(*RetryDead)(nil),          // 60: taskraft.fsm.RetryDead
-	(*Label)(nil),              // 61: taskraft.fsm.Label
-	(*Amount)(nil),             // 62: taskraft.fsm.Amount
-	(*TaskSpec)(nil),           // 63: taskraft.fsm.TaskSpec
-	(*AttemptProgress)(nil),    // 64: taskraft.fsm.AttemptProgress
-	(*BroadcastSpec)(nil),      // 65: taskraft.fsm.BroadcastSpec
-	(*QueueSettings)(nil),      // 66: taskraft.fsm.QueueSettings
-	(*QueueWeight)(nil),        // 67: taskraft.fsm.QueueWeight
-	(*KindLimit)(nil),          // 68: taskraft.fsm.KindLimit
-	(*SetMember)(nil),          // 69: taskraft.fsm.SetMember
-	(*TaskFilter)(nil),         // 70: taskraft.fsm.TaskFilter
-	(*Change)(nil),             // 71: taskraft.fsm.Change
+	(*EndingRecord)(nil),       // 8: taskraft.fsm.EndingRecord
+	(*DeferralRecord)(nil),     // 9: taskraft.fsm.DeferralRecord
+	(*RestoreRecord)(nil),      // 10: taskraft.fsm.RestoreRecord
+	(*ArchiveRecord)(nil),      // 11: taskraft.fsm.ArchiveRecord
+	(*ValueOwner)(nil),         // 12: taskraft.fsm.ValueOwner
+	(*Erasure)(nil),            // 13: taskraft.fsm.Erasure
+	(*ArchivedTasks)(nil),      // 14: taskraft.fsm.ArchivedTasks
+	(*ArchivedTask)(nil),       // 15: taskraft.fsm.ArchivedTask
+	(*TokenRecord)(nil),        // 16: taskraft.fsm.TokenRecord
+	(*RemovedTokenRecord)(nil), // 17: taskraft.fsm.RemovedTokenRecord
+	(*DeadRetry)(nil),          // 18: taskraft.fsm.DeadRetry
+	(*EndedFence)(nil),         // 19: taskraft.fsm.EndedFence
+	(*SupersededResult)(nil),   // 20: taskraft.fsm.SupersededResult
+	(*TaskRecord)(nil),         // 21: taskraft.fsm.TaskRecord
+	(*StepRecord)(nil),         // 22: taskraft.fsm.StepRecord
+	(*KeptRecord)(nil),         // 23: taskraft.fsm.KeptRecord
+	(*WaitRecord)(nil),         // 24: taskraft.fsm.WaitRecord
+	(*BatchRecord)(nil),        // 25: taskraft.fsm.BatchRecord
+	(*ChunkRecord)(nil),        // 26: taskraft.fsm.ChunkRecord
+	(*ReleaseRecord)(nil),      // 27: taskraft.fsm.ReleaseRecord
+	(*BroadcastRecord)(nil),    // 28: taskraft.fsm.BroadcastRecord
+	(*TargetRecord)(nil),       // 29: taskraft.fsm.TargetRecord
+	(*QueueRecord)(nil),        // 30: taskraft.fsm.QueueRecord
+	(*HandlerHoldRecord)(nil),  // 31: taskraft.fsm.HandlerHoldRecord
+	(*RoundsRecord)(nil),       // 32: taskraft.fsm.RoundsRecord
+	(*KeyTimeRecord)(nil),      // 33: taskraft.fsm.KeyTimeRecord
+	(*SessionRecord)(nil),      // 34: taskraft.fsm.SessionRecord
+	(*StuckHandlerRecord)(nil), // 35: taskraft.fsm.StuckHandlerRecord
+	(*StuckNeedsRecord)(nil),   // 36: taskraft.fsm.StuckNeedsRecord
+	(*WorkerRecord)(nil),       // 37: taskraft.fsm.WorkerRecord
+	(*RequestRecord)(nil),      // 38: taskraft.fsm.RequestRecord
+	(*CallRecord)(nil),         // 39: taskraft.fsm.CallRecord
+	(*ClientRecord)(nil),       // 40: taskraft.fsm.ClientRecord
+	(*PushRecord)(nil),         // 41: taskraft.fsm.PushRecord
+	(*MemberRecord)(nil),       // 42: taskraft.fsm.MemberRecord
+	(*ScheduleRecord)(nil),     // 43: taskraft.fsm.ScheduleRecord
+	(*RunRecord)(nil),          // 44: taskraft.fsm.RunRecord
+	(*SweepRecord)(nil),        // 45: taskraft.fsm.SweepRecord
+	(*Record)(nil),             // 46: taskraft.fsm.Record
+	(*BlockRecord)(nil),        // 47: taskraft.fsm.BlockRecord
+	(*RowsRecord)(nil),         // 48: taskraft.fsm.RowsRecord
+	(*SpilledRecord)(nil),      // 49: taskraft.fsm.SpilledRecord
+	(*GroupRecord)(nil),        // 50: taskraft.fsm.GroupRecord
+	(*Group)(nil),              // 51: taskraft.fsm.Group
+	(*GroupedRecord)(nil),      // 52: taskraft.fsm.GroupedRecord
+	(*BlobsRecord)(nil),        // 53: taskraft.fsm.BlobsRecord
+	(*BlobRecord)(nil),         // 54: taskraft.fsm.BlobRecord
+	(*BlobChunkRecord)(nil),    // 55: taskraft.fsm.BlobChunkRecord
+	nil,                        // 56: taskraft.fsm.SessionRecord.LabelsEntry
+	nil,                        // 57: taskraft.fsm.SessionRecord.SchedulesEntry
+	(*Issuer)(nil),             // 58: taskraft.fsm.Issuer
+	(*Deferral)(nil),           // 59: taskraft.fsm.Deferral
+	(*SetToken)(nil),           // 60: taskraft.fsm.SetToken
+	(*RetryDead)(nil),          // 61: taskraft.fsm.RetryDead
+	(*Label)(nil),              // 62: taskraft.fsm.Label
+	(*Amount)(nil),             // 63: taskraft.fsm.Amount
+	(*TaskSpec)(nil),           // 64: taskraft.fsm.TaskSpec
+	(*AttemptProgress)(nil),    // 65: taskraft.fsm.AttemptProgress
+	(*BroadcastSpec)(nil),      // 66: taskraft.fsm.BroadcastSpec
+	(*QueueSettings)(nil),      // 67: taskraft.fsm.QueueSettings
+	(*QueueWeight)(nil),        // 68: taskraft.fsm.QueueWeight
+	(*KindLimit)(nil),          // 69: taskraft.fsm.KindLimit
+	(*SetMember)(nil),          // 70: taskraft.fsm.SetMember
+	(*TaskFilter)(nil),         // 71: taskraft.fsm.TaskFilter
+	(*Change)(nil),             // 72: taskraft.fsm.Change
 }
 var file_snapshot_proto_depIdxs = []int32{
-	17, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
-	15, // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
-	16, // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
-	9,  // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
-	10, // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
+	18, // 0: taskraft.fsm.Meta.dead_retries:type_name -> taskraft.fsm.DeadRetry
+	16, // 1: taskraft.fsm.Meta.tokens:type_name -> taskraft.fsm.TokenRecord
+	17, // 2: taskraft.fsm.Meta.removed_tokens:type_name -> taskraft.fsm.RemovedTokenRecord
+	10, // 3: taskraft.fsm.Meta.restores:type_name -> taskraft.fsm.RestoreRecord
+	11, // 4: taskraft.fsm.Meta.archive:type_name -> taskraft.fsm.ArchiveRecord
 	7,  // 5: taskraft.fsm.Meta.relistings:type_name -> taskraft.fsm.Relisting
 	3,  // 6: taskraft.fsm.Meta.ceilings:type_name -> taskraft.fsm.QueueCeiling
 	4,  // 7: taskraft.fsm.Meta.holds:type_name -> taskraft.fsm.QueueHold
 	6,  // 8: taskraft.fsm.Meta.room_review:type_name -> taskraft.fsm.RoomPlace
-	57, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
+	58, // 9: taskraft.fsm.Meta.issuers:type_name -> taskraft.fsm.Issuer
 	3,  // 10: taskraft.fsm.Meta.start_ceilings:type_name -> taskraft.fsm.QueueCeiling
 	5,  // 11: taskraft.fsm.Meta.start_holds:type_name -> taskraft.fsm.StartHold
 	2,  // 12: taskraft.fsm.Meta.skipped_timers:type_name -> taskraft.fsm.TimerPosition
 	1,  // 13: taskraft.fsm.Meta.kind_buckets:type_name -> taskraft.fsm.KindBucketRecord
-	58, // 14: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
-	12, // 15: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
-	11, // 16: taskraft.fsm.ArchiveRecord.value_owners:type_name -> taskraft.fsm.ValueOwner
-	14, // 17: taskraft.fsm.ArchivedTasks.tasks:type_name -> taskraft.fsm.ArchivedTask
-	14, // 18: taskraft.fsm.ArchivedTasks.callers:type_name -> taskraft.fsm.ArchivedTask
-	20, // 19: taskraft.fsm.ArchivedTask.task:type_name -> taskraft.fsm.TaskRecord
-	59, // 20: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
-	60, // 21: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
-	18, // 22: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
-	19, // 23: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
-	61, // 24: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
-	61, // 25: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
-	62, // 26: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
-	27, // 27: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
-	28, // 28: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
-	63, // 29: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	63, // 30: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
-	21, // 31: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
-	23, // 32: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
-	23, // 33: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
-	22, // 34: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
-	8,  // 35: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
-	52, // 36: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
-	64, // 37: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
-	63, // 38: taskraft.fsm.TaskRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	23, // 39: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
-	63, // 40: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
-	63, // 41: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
-	63, // 42: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
-	65, // 43: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
-	66, // 44: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
-	31, // 45: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
-	32, // 46: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
-	30, // 47: taskraft.fsm.QueueRecord.hold:type_name -> taskraft.fsm.HandlerHoldRecord
-	30, // 48: taskraft.fsm.QueueRecord.key_hold:type_name -> taskraft.fsm.HandlerHoldRecord
-	32, // 49: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
-	67, // 50: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
-	55, // 51: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
-	62, // 52: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
-	35, // 53: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
-	34, // 54: taskraft.fsm.SessionRecord.stuck_handlers:type_name -> taskraft.fsm.StuckHandlerRecord
-	56, // 55: taskraft.fsm.SessionRecord.schedules:type_name -> taskraft.fsm.SessionRecord.SchedulesEntry
-	68, // 56: taskraft.fsm.SessionRecord.limits:type_name -> taskraft.fsm.KindLimit
-	62, // 57: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
-	38, // 58: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
-	69, // 59: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
-	63, // 60: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
-	43, // 61: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
-	43, // 62: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
-	70, // 63: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
-	71, // 64: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
-	0,  // 65: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
-	20, // 66: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
-	29, // 67: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
-	33, // 68: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
-	36, // 69: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
-	37, // 70: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
-	39, // 71: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
-	41, // 72: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
-	44, // 73: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
-	24, // 74: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
-	25, // 75: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
-	26, // 76: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
-	42, // 77: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
-	40, // 78: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
-	53, // 79: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
-	54, // 80: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
-	46, // 81: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
-	47, // 82: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
-	48, // 83: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
-	49, // 84: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
-	51, // 85: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
-	20, // 86: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
-	20, // 87: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
-	20, // 88: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
-	89, // [89:89] is the sub-list for method output_type
-	89, // [89:89] is the sub-list for method input_type
-	89, // [89:89] is the sub-list for extension type_name
-	89, // [89:89] is the sub-list for extension extendee
-	0,  // [0:89] is the sub-list for field type_name
+	59, // 14: taskraft.fsm.DeferralRecord.what:type_name -> taskraft.fsm.Deferral
+	13, // 15: taskraft.fsm.ArchiveRecord.erasures:type_name -> taskraft.fsm.Erasure
+	12, // 16: taskraft.fsm.ArchiveRecord.value_owners:type_name -> taskraft.fsm.ValueOwner
+	15, // 17: taskraft.fsm.ArchivedTasks.tasks:type_name -> taskraft.fsm.ArchivedTask
+	15, // 18: taskraft.fsm.ArchivedTasks.callers:type_name -> taskraft.fsm.ArchivedTask
+	21, // 19: taskraft.fsm.ArchivedTask.task:type_name -> taskraft.fsm.TaskRecord
+	60, // 20: taskraft.fsm.TokenRecord.token:type_name -> taskraft.fsm.SetToken
+	61, // 21: taskraft.fsm.DeadRetry.what:type_name -> taskraft.fsm.RetryDead
+	19, // 22: taskraft.fsm.TaskRecord.ended:type_name -> taskraft.fsm.EndedFence
+	20, // 23: taskraft.fsm.TaskRecord.superseded:type_name -> taskraft.fsm.SupersededResult
+	62, // 24: taskraft.fsm.TaskRecord.require:type_name -> taskraft.fsm.Label
+	62, // 25: taskraft.fsm.TaskRecord.labels:type_name -> taskraft.fsm.Label
+	63, // 26: taskraft.fsm.TaskRecord.needs:type_name -> taskraft.fsm.Amount
+	28, // 27: taskraft.fsm.TaskRecord.broadcast:type_name -> taskraft.fsm.BroadcastRecord
+	29, // 28: taskraft.fsm.TaskRecord.target:type_name -> taskraft.fsm.TargetRecord
+	64, // 29: taskraft.fsm.TaskRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	64, // 30: taskraft.fsm.TaskRecord.on_dead:type_name -> taskraft.fsm.TaskSpec
+	22, // 31: taskraft.fsm.TaskRecord.steps:type_name -> taskraft.fsm.StepRecord
+	24, // 32: taskraft.fsm.TaskRecord.wait:type_name -> taskraft.fsm.WaitRecord
+	24, // 33: taskraft.fsm.TaskRecord.more_waits:type_name -> taskraft.fsm.WaitRecord
+	23, // 34: taskraft.fsm.TaskRecord.kept:type_name -> taskraft.fsm.KeptRecord
+	9,  // 35: taskraft.fsm.TaskRecord.deferral:type_name -> taskraft.fsm.DeferralRecord
+	53, // 36: taskraft.fsm.TaskRecord.blobs:type_name -> taskraft.fsm.BlobsRecord
+	65, // 37: taskraft.fsm.TaskRecord.last_progress:type_name -> taskraft.fsm.AttemptProgress
+	64, // 38: taskraft.fsm.TaskRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	8,  // 39: taskraft.fsm.TaskRecord.trigger:type_name -> taskraft.fsm.EndingRecord
+	24, // 40: taskraft.fsm.StepRecord.ends:type_name -> taskraft.fsm.WaitRecord
+	64, // 41: taskraft.fsm.BatchRecord.follow_up:type_name -> taskraft.fsm.TaskSpec
+	64, // 42: taskraft.fsm.BatchRecord.on_success:type_name -> taskraft.fsm.TaskSpec
+	64, // 43: taskraft.fsm.ChunkRecord.tasks:type_name -> taskraft.fsm.TaskSpec
+	66, // 44: taskraft.fsm.BroadcastRecord.spec:type_name -> taskraft.fsm.BroadcastSpec
+	67, // 45: taskraft.fsm.QueueRecord.settings:type_name -> taskraft.fsm.QueueSettings
+	32, // 46: taskraft.fsm.QueueRecord.rounds:type_name -> taskraft.fsm.RoundsRecord
+	33, // 47: taskraft.fsm.QueueRecord.spent:type_name -> taskraft.fsm.KeyTimeRecord
+	31, // 48: taskraft.fsm.QueueRecord.hold:type_name -> taskraft.fsm.HandlerHoldRecord
+	31, // 49: taskraft.fsm.QueueRecord.key_hold:type_name -> taskraft.fsm.HandlerHoldRecord
+	33, // 50: taskraft.fsm.RoundsRecord.turns:type_name -> taskraft.fsm.KeyTimeRecord
+	68, // 51: taskraft.fsm.SessionRecord.queues:type_name -> taskraft.fsm.QueueWeight
+	56, // 52: taskraft.fsm.SessionRecord.labels:type_name -> taskraft.fsm.SessionRecord.LabelsEntry
+	63, // 53: taskraft.fsm.SessionRecord.has:type_name -> taskraft.fsm.Amount
+	36, // 54: taskraft.fsm.SessionRecord.stuck_needs:type_name -> taskraft.fsm.StuckNeedsRecord
+	35, // 55: taskraft.fsm.SessionRecord.stuck_handlers:type_name -> taskraft.fsm.StuckHandlerRecord
+	57, // 56: taskraft.fsm.SessionRecord.schedules:type_name -> taskraft.fsm.SessionRecord.SchedulesEntry
+	69, // 57: taskraft.fsm.SessionRecord.limits:type_name -> taskraft.fsm.KindLimit
+	63, // 58: taskraft.fsm.StuckNeedsRecord.needs:type_name -> taskraft.fsm.Amount
+	39, // 59: taskraft.fsm.ClientRecord.calls:type_name -> taskraft.fsm.CallRecord
+	70, // 60: taskraft.fsm.MemberRecord.member:type_name -> taskraft.fsm.SetMember
+	64, // 61: taskraft.fsm.ScheduleRecord.task:type_name -> taskraft.fsm.TaskSpec
+	44, // 62: taskraft.fsm.ScheduleRecord.history:type_name -> taskraft.fsm.RunRecord
+	44, // 63: taskraft.fsm.ScheduleRecord.last_run:type_name -> taskraft.fsm.RunRecord
+	71, // 64: taskraft.fsm.SweepRecord.what:type_name -> taskraft.fsm.TaskFilter
+	72, // 65: taskraft.fsm.SweepRecord.change:type_name -> taskraft.fsm.Change
+	0,  // 66: taskraft.fsm.Record.meta:type_name -> taskraft.fsm.Meta
+	21, // 67: taskraft.fsm.Record.task:type_name -> taskraft.fsm.TaskRecord
+	30, // 68: taskraft.fsm.Record.queue:type_name -> taskraft.fsm.QueueRecord
+	34, // 69: taskraft.fsm.Record.session:type_name -> taskraft.fsm.SessionRecord
+	37, // 70: taskraft.fsm.Record.worker:type_name -> taskraft.fsm.WorkerRecord
+	38, // 71: taskraft.fsm.Record.request:type_name -> taskraft.fsm.RequestRecord
+	40, // 72: taskraft.fsm.Record.client:type_name -> taskraft.fsm.ClientRecord
+	42, // 73: taskraft.fsm.Record.member:type_name -> taskraft.fsm.MemberRecord
+	45, // 74: taskraft.fsm.Record.sweep:type_name -> taskraft.fsm.SweepRecord
+	25, // 75: taskraft.fsm.Record.batch:type_name -> taskraft.fsm.BatchRecord
+	26, // 76: taskraft.fsm.Record.chunk:type_name -> taskraft.fsm.ChunkRecord
+	27, // 77: taskraft.fsm.Record.release:type_name -> taskraft.fsm.ReleaseRecord
+	43, // 78: taskraft.fsm.Record.schedule:type_name -> taskraft.fsm.ScheduleRecord
+	41, // 79: taskraft.fsm.Record.push:type_name -> taskraft.fsm.PushRecord
+	54, // 80: taskraft.fsm.Record.blob:type_name -> taskraft.fsm.BlobRecord
+	55, // 81: taskraft.fsm.Record.blob_chunk:type_name -> taskraft.fsm.BlobChunkRecord
+	47, // 82: taskraft.fsm.Record.block:type_name -> taskraft.fsm.BlockRecord
+	48, // 83: taskraft.fsm.Record.rows:type_name -> taskraft.fsm.RowsRecord
+	49, // 84: taskraft.fsm.Record.spilled:type_name -> taskraft.fsm.SpilledRecord
+	50, // 85: taskraft.fsm.Record.group:type_name -> taskraft.fsm.GroupRecord
+	52, // 86: taskraft.fsm.Record.grouped:type_name -> taskraft.fsm.GroupedRecord
+	21, // 87: taskraft.fsm.SpilledRecord.like:type_name -> taskraft.fsm.TaskRecord
+	21, // 88: taskraft.fsm.Group.common:type_name -> taskraft.fsm.TaskRecord
+	21, // 89: taskraft.fsm.Group.extras:type_name -> taskraft.fsm.TaskRecord
+	90, // [90:90] is the sub-list for method output_type
+	90, // [90:90] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_proto_init() }
@@ -7818,7 +7913,7 @@ func file_snapshot_proto_init() {
 		return
 	}
 	file_log_proto_init()
-	file_snapshot_proto_msgTypes[45].OneofWrappers = []any{
+	file_snapshot_proto_msgTypes[46].OneofWrappers = []any{
 		(*Record_Meta)(nil),
 		(*Record_Task)(nil),
 		(*Record_Queue)(nil),
@@ -7847,7 +7942,7 @@ func file_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_proto_rawDesc), len(file_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   57,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

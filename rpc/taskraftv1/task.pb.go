@@ -1036,8 +1036,8 @@ type TaskSpec struct {
 	// Default: none.
 	// See docs/guides/batches.md.
 	OnDead []*TaskSpec `protobuf:"bytes,34,rep,name=on_dead,json=onDead,proto3" json:"on_dead,omitempty"`
-	// Callbacks that are submitted once when this task finishes in any state, with the limits of `on_success`. Their
-	// input tells how the task has ended. Needs feature level 8.
+	// Callbacks that are submitted each time that this task finishes, in any state, with the limits of `on_success`.
+	// Their input tells how the task has ended. Needs feature level 8.
 	// Default: none.
 	// See docs/guides/batches.md.
 	FollowUp []*TaskSpec `protobuf:"bytes,35,rep,name=follow_up,json=followUp,proto3" json:"follow_up,omitempty"`
@@ -3498,7 +3498,7 @@ type GetTaskRequest struct {
 	MinIndex    uint64                 `protobuf:"varint,3,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`   // Respond from at least this log index, to read your own writes on any master.
 	UniqueKey   string                 `protobuf:"bytes,4,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"` // Instead of id: the unfinished task that holds this unique key.
 	// With unique_key: only a task that was submitted to this queue, or with this kind. Without them, a key that
-	// several queues or kinds use is rejected with KEY_AMBIGUOUS. With request_id, the queue is the task's current one.
+	// several queues or kinds use is rejected with KEY_AMBIGUOUS.
 	Queue         string  `protobuf:"bytes,5,opt,name=queue,proto3" json:"queue,omitempty"`
 	Kind          *string `protobuf:"bytes,6,opt,name=kind,proto3,oneof" json:"kind,omitempty"`
 	RequestId     string  `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // Instead of id: the newest task that was submitted with this request id, in any state.

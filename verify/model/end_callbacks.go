@@ -12,7 +12,7 @@ import (
 // maxReadyCallbacks is how many callbacks of a queue and kind must be ready for further ones to wait.
 const maxReadyCallbacks = 1000
 
-func (t *Task) owesCallbacks() bool { return t.Terminal() && len(t.followUp) > 0 }
+func (t *Task) owesCallbacks() bool { return t.Terminal() && len(t.owedCallbacks) > 0 }
 
 // nextOwingTask returns the finished task whose next callback is submitted first, or nil if none has room.
 func (m *Machine) nextOwingTask() (first *Task) {
@@ -26,11 +26,11 @@ func (m *Machine) nextOwingTask() (first *Task) {
 		}
 	}
 	comesFirst := func(a, b *Task) bool {
-		x, y := a.followUp[0], b.followUp[0]
+		x, y := a.owedCallbacks[0], b.owedCallbacks[0]
 		return cmp.Or(strings.Compare(x.GetQueue(), y.GetQueue()), strings.Compare(x.GetKind(), y.GetKind()), byID(a, b)) < 0
 	}
 	for _, t := range m.all {
-		if !t.owesCallbacks() || ready[queueKind{t.followUp[0].GetQueue(), t.followUp[0].GetKind()}] >= maxReadyCallbacks {
+		if !t.owesCallbacks() || ready[queueKind{t.owedCallbacks[0].GetQueue(), t.owedCallbacks[0].GetKind()}] >= maxReadyCallbacks {
 			continue
 		}
 		if first == nil || comesFirst(t, first) {
@@ -54,14 +54,14 @@ func (m *Machine) submitCallbacks(t *Task, n int) {
 	if n == 0 {
 		return
 	}
-	m.submitFollowUps(t.followUp[:n], t.ID, 0, t.Maker)
-	m.limitFollowUpGrowth(t, t.followUp[:n])
-	t.followUp = t.followUp[n:]
+	m.submitFollowUps(t.owedCallbacks[:n], t.ID, 0, t.Maker)
+	m.limitFollowUpGrowth(t, t.owedCallbacks[:n])
+	t.owedCallbacks = t.owedCallbacks[n:]
 	m.touch(t)
 }
 
-// OwedCallbacks returns how many callbacks for every ending a task has not submitted.
-func (t *Task) OwedCallbacks() int { return len(t.followUp) }
+// OwedCallbacks returns how many callbacks for every ending the latest ending of a task has not submitted.
+func (t *Task) OwedCallbacks() int { return len(t.owedCallbacks) }
 
 // cancelOverwrittenVersion gives the submit that a debounce overwrites in t an ending of its own, if it
 // has callbacks for every ending.

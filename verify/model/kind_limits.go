@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/taskraft/taskraft/fsm/fsmpb"
 )
 
@@ -28,7 +30,8 @@ func (s *session) limitOf(kind string) *fsmpb.KindLimit {
 }
 
 // ruleFor collects the limits that apply to a kind in a queue. A limit reaches all queues of its
-// session, and through those the limits of further sessions.
+// session, and through those the limits of further sessions. It also reaches the sessions of its token that
+// announce an equal limit.
 func (m *Machine) ruleFor(queue, kind string) (rule kindRule) {
 	var others []*session
 	for _, s := range m.limitingSessions {
@@ -40,10 +43,16 @@ func (m *Machine) ruleFor(queue, kind string) (rule kindRule) {
 		return rule
 	}
 	rule.queues = map[string]bool{queue: true}
+	var reached []*session
 	isReached := func(s *session) bool {
-		return slices.ContainsFunc(s.queues, func(q *fsmpb.QueueWeight) bool { return rule.queues[q.GetQueue()] })
+		hasEqualLimit := func(o *session) bool {
+			return m.workers[o.worker].Token == m.workers[s.worker].Token && proto.Equal(o.limitOf(kind), s.limitOf(kind))
+		}
+		return slices.ContainsFunc(reached, hasEqualLimit) ||
+			slices.ContainsFunc(s.queues, func(q *fsmpb.QueueWeight) bool { return rule.queues[q.GetQueue()] })
 	}
 	for i := slices.IndexFunc(others, isReached); i >= 0; i = slices.IndexFunc(others, isReached) {
+		reached = append(reached, others[i])
 		rule.limits = append(rule.limits, others[i].limitOf(kind))
 		for _, q := range others[i].queues {
 			rule.queues[q.GetQueue()] = true

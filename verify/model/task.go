@@ -106,7 +106,8 @@ type Task struct {
 	Steps string
 
 	onSuccess, onDead []*fsmpb.TaskSpec
-	followUp          []*fsmpb.TaskSpec // the callbacks for every ending that have not been submitted
+	followUp          []*fsmpb.TaskSpec // the callbacks for every ending
+	owedCallbacks     []*fsmpb.TaskSpec // those that the latest ending has not submitted
 	labels            []*fsmpb.Label
 	needs             resources
 	broadcast         *broadcast      // nil unless the task is a broadcast
@@ -252,6 +253,7 @@ func (m *Machine) finish(t *Task, state, reason string) {
 	t.Finished = m.now
 	t.pendingParents = nil
 	t.deferral = nil
+	t.owedCallbacks = t.followUp
 	m.expireTaskRequest(t)
 	m.scheduleNotification(t)
 	m.finishSteps(t)

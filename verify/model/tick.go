@@ -245,7 +245,7 @@ func (m *Machine) deleteTasks(c *fsmpb.Delete) Result {
 		case m.batches[t.Batch] != nil && m.batches[t.Batch].Finished == 0 && !m.blocksKey(t):
 			outcome = "BATCH_UNFINISHED"
 		default:
-			m.submitCallbacks(t, len(t.followUp))
+			m.submitCallbacks(t, len(t.owedCallbacks))
 			m.discard(t)
 			if key, q := m.requestOfTask(t.RequestID, id); q != nil && m.level < 8 {
 				delete(m.requests, key)

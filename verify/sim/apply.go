@@ -152,8 +152,8 @@ func (env *simEnv) compareTask(id uint64) {
 	if diff := model.DiffTask(toModelTask(have), want); diff != "" {
 		failf("entry %d: task %d: %s", env.index, id, diff)
 	}
-	if have.Extras != nil && len(have.Extras.FollowUp) != want.OwedCallbacks() {
-		failf("entry %d: task %d has %d callbacks left, the model says %d (S61)", env.index, id, len(have.Extras.FollowUp), want.OwedCallbacks())
+	if have.Extras != nil && int(have.Extras.OwedFollowUps) != want.OwedCallbacks() {
+		failf("entry %d: task %d has %d callbacks left, the model says %d (S61)", env.index, id, have.Extras.OwedFollowUps, want.OwedCallbacks())
 	}
 }
 

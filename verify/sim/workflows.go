@@ -174,6 +174,10 @@ func (w *worker) randomWaits(t *fsm.Task) (all []*fsmpb.Park) {
 			if env.hasFeature(feature.InputDigests) {
 				p.InputDigest = t.Fence
 			}
+			if env.hasKindLimits() && env.chance(0.3) {
+				callback := func() []*fsmpb.TaskSpec { return []*fsmpb.TaskSpec{{Queue: w.queues[0], Kind: "k"}} }
+				p.Call.FollowUp, p.Call.OnSuccess, p.Call.OnDead = callback(), callback(), callback()
+			}
 			if grouped {
 				// The limit varies between attempts, as if a deployment had changed the handler's
 				// code.

@@ -85,6 +85,7 @@ func UnknownInExtras(r *fsmpb.TaskRecord) bool {
 	return AnyHasUnknownFields(r.Require) || AnyHasUnknownFields(r.Needs) || hasUnknownStepField(r) ||
 		(r.Target != nil && HasUnknownFields(r.Target)) ||
 		(r.Blobs != nil && HasUnknownFields(r.Blobs)) ||
+		(r.Trigger != nil && HasUnknownFields(r.Trigger)) ||
 		(r.LastProgress != nil && HasUnknownFields(r.LastProgress)) ||
 		(r.Deferral != nil && (HasUnknownFields(r.Deferral) || hasUnknownDeferralField(r.Deferral.What))) ||
 		(r.Broadcast != nil && (HasUnknownFields(r.Broadcast) || (r.Broadcast.Spec != nil && hasUnknownBroadcastField(r.Broadcast.Spec))))

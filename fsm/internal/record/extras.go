@@ -105,13 +105,17 @@ type RareExtras struct {
 	LastProgress *fsmpb.AttemptProgress
 
 	// The following fields require feature level 8.
-	// KeyQueue is the queue that UniqueKey belongs to, or "" if that is the task's current queue.
+	// KeyQueue is the queue that UniqueKey and Task.RequestID belong to, or "" if that is the task's current queue.
 	KeyQueue string
 	// HasSuccessor means that a later task has taken UniqueKey. A manual retry clears it.
 	HasSuccessor bool
-	// FollowUp holds the callbacks for every ending that have not been submitted yet. See
-	// fsm/task_followup_waiting.go.
+	// OwedFollowUps is how many of the last items of FollowUp the latest ending has yet to submit.
+	OwedFollowUps uint32
+	// FollowUp holds the callbacks for every ending. See fsm/task_followup_waiting.go.
 	FollowUp []*fsmpb.TaskSpec
+	// Trigger is the ending that has submitted this callback. It is nil for the callbacks of batches, and
+	// for those that follow only a success, which is final.
+	Trigger *fsmpb.EndingRecord
 }
 
 // NoRareExtras is shared by all tasks that have a TaskExtras, but set none of its rarely used

@@ -117,8 +117,11 @@ func (t *Task) HashChanging() base.Hash {
 		if x.KeyQueue != "" || x.HasSuccessor {
 			h = h.Text(x.KeyQueue).Word(base.Bit(x.HasSuccessor))
 		}
-		if len(x.FollowUp) > 0 {
-			h = h.Word(uint64(len(x.FollowUp)))
+		if len(x.FollowUp) > 0 || x.OwedFollowUps > 0 {
+			h = h.Word(uint64(len(x.FollowUp))).Word(uint64(x.OwedFollowUps))
+		}
+		if e := x.Trigger; e != nil {
+			h = h.Word(uint64(e.State)).Text(e.Reason).Text(e.Kind).Text(e.RequestId)
 		}
 		if x.Revision|x.Depth != 0 {
 			h = h.Word(uint64(x.Revision) | uint64(x.Depth)<<32)

@@ -14,9 +14,14 @@ type KeyScope struct{ Queue, Kind string }
 // never change.
 func (s KeyScope) Hash() uint64 { return max(uint64(base.Hash(0).Text(s.Queue).Text(s.Kind)), 1) }
 
-// KeyScope returns the scope of t's unique key, which stays the same if t moves to another queue. t
-// must have a unique key.
-func (t *Task) KeyScope() KeyScope { return KeyScope{cmp.Or(t.Extras.KeyQueue, t.Queue), t.Kind} }
+// KeyScope returns the scope of t's unique key and request id, which stays the same if t moves to
+// another queue.
+func (t *Task) KeyScope() KeyScope {
+	if t.Extras == nil {
+		return KeyScope{t.Queue, t.Kind}
+	}
+	return KeyScope{cmp.Or(t.Extras.KeyQueue, t.Queue), t.Kind}
+}
 
 // KeyQuery selects the tasks that were submitted with a unique key. It is comparable.
 type KeyQuery struct {

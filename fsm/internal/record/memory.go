@@ -78,6 +78,7 @@ func (x *RareExtras) heapBytes() int {
 	if x.FanOut != nil {
 		n += len(x.FanOut.Group)
 	}
+	n += len(x.Trigger.GetReason()) + len(x.Trigger.GetKind()) + len(x.Trigger.GetRequestId())
 	n += len(x.Deferral.GetWhat().GetQueue()) + len(x.LastProgress.GetMessage())
 	n += len(x.Blobs.GetPayload()) + len(x.Blobs.GetResult())
 	for _, ref := range x.Blobs.GetAttachments() {

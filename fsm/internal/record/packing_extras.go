@@ -28,7 +28,7 @@ func (x *RareExtras) fitsFixedLayout() bool {
 		x.Broadcast == nil && x.Target == nil && x.Steps == nil && x.Revision == 0 && x.Depth == 0 && x.FanOut == nil &&
 		x.Deferral == nil && x.CancelSignal == "" && x.LastProgress == nil && !x.UntilResolved &&
 		x.Blobs == nil && x.BatchFirst == 0 && x.BatchTotal == 0 && x.FollowUpBytes == 0 && x.GPUs == 0 && !x.Called &&
-		!x.ReadsInputs && !x.Nested && x.ReplacedBy == 0 && x.KeyQueue == "" && !x.HasSuccessor &&
+		!x.ReadsInputs && !x.Nested && x.ReplacedBy == 0 && x.KeyQueue == "" && !x.HasSuccessor && x.OwedFollowUps == 0 && x.Trigger == nil &&
 		len(x.Avoids)+len(x.Require)+len(x.Needs)+len(x.After)+len(x.OnSuccess)+len(x.OnDead)+len(x.FollowUp)+len(x.Superseded) == 0
 }
 

@@ -17,6 +17,7 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 		FollowUpBytes: x.FollowUpBytes, Called: x.Called, ReadsInputs: x.ReadsInputs, Nested: x.Nested, ReplacedBy: x.ReplacedBy,
 		Revision: x.Revision, Depth: x.Depth, Deferral: x.Deferral, CancelSignal: x.CancelSignal, Avoids: x.Avoids, Blobs: x.Blobs,
 		LastProgress: x.LastProgress, UniqueUntilResolved: x.UntilResolved, KeyQueue: x.KeyQueue, HasSuccessor: x.HasSuccessor,
+		OwedFollowUps: x.OwedFollowUps, Trigger: x.Trigger,
 	}
 	if f := x.FanOut; f != nil {
 		r.FanOut = f.Group
@@ -57,7 +58,7 @@ func (x *TaskExtras) toProto() *fsmpb.TaskRecord {
 func IsPlainProto(r *fsmpb.TaskRecord) bool {
 	return r.Batch|r.Follows|r.FollowsBatch|r.ReplacedBy == 0 && r.UniqueKey == "" && r.Schedule == "" && r.Broadcast == nil && r.Target == nil &&
 		r.TimeLimit == 0 && r.FollowUpBytes == 0 && r.Revision == 0 && r.Deferral == nil && r.Blobs == nil && !hasSteps(r) &&
-		r.LastProgress == nil &&
+		r.LastProgress == nil && r.KeyQueue == "" &&
 		len(r.Avoids)+len(r.Require)+len(r.Needs)+len(r.After)+len(r.OnSuccess)+len(r.OnDead)+len(r.FollowUp)+len(r.Superseded) == 0
 }
 
@@ -76,7 +77,7 @@ func ExtrasFromProto(r *fsmpb.TaskRecord) *TaskExtras {
 		FollowUpBytes: r.FollowUpBytes, Called: r.Called, ReadsInputs: r.ReadsInputs, Nested: r.Nested, ReplacedBy: r.ReplacedBy,
 		Revision: r.Revision, Depth: r.Depth, FanOut: NewFanOut(r.FanOut, r.FanOutLimit), Deferral: r.Deferral,
 		CancelSignal: r.CancelSignal, Avoids: slices.Clone(r.Avoids), LastProgress: r.LastProgress,
-		KeyQueue: r.KeyQueue, HasSuccessor: r.HasSuccessor, FollowUp: r.FollowUp,
+		KeyQueue: r.KeyQueue, HasSuccessor: r.HasSuccessor, FollowUp: r.FollowUp, OwedFollowUps: r.OwedFollowUps, Trigger: r.Trigger,
 	}
 	for i, id := range r.After {
 		p := Parent{id, 1}

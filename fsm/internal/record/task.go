@@ -151,7 +151,7 @@ func (t *Task) WithoutPayload() *Task {
 		x.Superseded = nil
 		x.OnSuccess = nil
 		x.OnDead = nil
-		x.FollowUp = nil
+		x.FollowUp, x.OwedFollowUps = nil, 0
 		x.Blobs = nil
 	}
 	return &c

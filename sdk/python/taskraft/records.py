@@ -167,9 +167,9 @@ class TaskSpec(Record):
     A task submits callbacks only once, even if you retry it later. Default: none. See
     docs/guides/batches.md."""
     follow_up: Field[list[TaskSpec]] = repeated(lambda value: TaskSpec(value))
-    """Callbacks that are submitted once when this task finishes in any state, with the limits of
-    `on_success`. Their input tells how the task has ended. Needs feature level 8. Default:
-    none. See docs/guides/batches.md."""
+    """Callbacks that are submitted each time that this task finishes, in any state, with the
+    limits of `on_success`. Their input tells how the task has ended. Needs feature level 8.
+    Default: none. See docs/guides/batches.md."""
     broadcast: Field[BroadcastSpec | None] = optional(BroadcastSpec)
     """Runs the task once on every worker that matches a selector, instead of on one worker.
     Default: none. See docs/guides/broadcast.md."""

@@ -1,4 +1,4 @@
-"""A follow_up is submitted once, however its task ends, and learns the outcome from its input."""
+"""A follow_up is submitted however its task ends, and learns the outcome from its input."""
 
 import pytest
 from workers import until
@@ -47,9 +47,20 @@ def test_a_follow_up_learns_how_its_task_has_ended(client, state):
     if state == "SUCCEEDED":
         assert ending.result() == 7
     elif state == "DEAD":
-        assert ending.error == "no stock"
+        assert (ending.error, ending.reason) == ("no stock", "permanent")
     else:
         assert ending.reason == "withdrawn"
+
+
+@taskraft.task(queue="follow-up", max_attempts=1)
+async def call_child() -> int:
+    return await end_as.using(follow_up=[note_ending.call()]).step("child", "SUCCEEDED")
+
+
+def test_a_child_task_has_a_follow_up(client):
+    assert call_child.run_sync() == 7
+    until(lambda: endings, "the follow-up has run")
+    assert [(one.kind, one.state) for one in endings] == [("end_as", "SUCCEEDED")]
 
 
 def test_a_batch_is_the_input_of_its_follow_up(client):

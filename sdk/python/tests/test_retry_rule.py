@@ -25,7 +25,7 @@ CASES = {
     "listed context": (ONLY_CONNECTIONS, while_handling(ConnectionError()), 1),
     "excluded": (NO_VALUES, UnicodeError(), 1),
     "not excluded": (NO_VALUES, KeyError(), 3),
-    "excluded cause": (NO_VALUES, caused_by(ValueError(), OSError()), 1),
+    "excluded cause": (NO_VALUES, caused_by(ValueError(), OSError()), 3),
     "both": (ONLY_CONNECTIONS | NO_VALUES, group(ConnectionError(), ValueError()), 1),
     "RetryAfter": (ONLY_CONNECTIONS | NO_VALUES, group(ValueError(), taskraft.RetryAfter(1)), 3),
     "Permanent": ({"retry_on": Exception}, taskraft.Permanent("no"), 1),
@@ -154,12 +154,12 @@ def test_a_timeout_is_retried_whatever_it_causes(define, taskraft_master):
 
 
 @taskraft.task(queue="rule-pool", process=True, max_attempts=2, backoff=(0.01, 0.01), no_retry_on=(Exception, taskraft.TaskraftError))
-def fail_in_pool(crash: bool) -> None:
+def break_rule_in_pool(crash: bool) -> None:
     os._exit(3) if crash else throw(KeyError("column"))
 
 
 def test_a_pool_process_applies_the_rule_but_its_crash_is_retried(taskraft_master):
-    failed, crashed = (fail_in_pool.submit_sync(crash).wait_sync(30) for crash in (False, True))
+    failed, crashed = (break_rule_in_pool.submit_sync(crash).wait_sync(30) for crash in (False, True))
     assert (failed.attempts, failed.error.partition("\n")[0]) == (1, "KeyError: 'column'")
     assert (crashed.state, crashed.attempts) == ("DEAD", 2)
 
@@ -192,4 +192,4 @@ def test_only_exception_classes_are_accepted(name, value):
 
 def test_a_submit_cannot_set_the_rule():
     with pytest.raises(TypeError, match="retry_on is not an option of a submit"):
-        fail_in_pool.using(retry_on=OSError)
+        break_rule_in_pool.using(retry_on=OSError)

@@ -21,7 +21,7 @@ test("a rate has the spellings of the CLI", () => {
 });
 
 test("limits are checked where they are given", () => {
-  for (const rate of ["10", "0/s", "1.5/s", "10/month", "1/25h", "1/us", "1001/ms", "", 10]) {
+  for (const rate of ["10", "10/1000", "0/s", "1.5/s", "10/month", "1/25h", "1/us", "1001/ms", "", 10]) {
     assert.throws(() => define({ rate } as never), /task\("sync"\): rate: got .*, want text such as "10\/s"/, String(rate));
   }
   for (const maxRunning of [0, 1.5, 1_000_001]) {

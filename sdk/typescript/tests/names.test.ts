@@ -79,6 +79,17 @@ both("a followUp of an encrypted task learns how the task has ended", async (sta
   assert.deepEqual(endings.sort(), ["bad: DEAD (permanent|broken) fail", "good: SUCCEEDED (|) return", "slow: CANCELLED (not needed|) wait"]);
 });
 
+both("a child task has a followUp", async (start) => {
+  const endings: string[] = [];
+  const after = noting(endings);
+  const child = task(`${after.kind}-child`, { followUp: [after.call()] }, (n: number) => n);
+  const parent = flow(({ callTask }) => callTask("child", child.call(7)));
+  start(parent, child, after);
+  assert.equal(await parent.run(undefined, PATIENCE), 7);
+  await until(() => endings.length > 0, "the callback");
+  assert.deepEqual(endings, [": SUCCEEDED (|) 7"]);
+});
+
 test("a debounce submits the followUp of the replaced version", async (t) => {
   const endings: string[] = [];
   const after = noting(endings);
@@ -91,7 +102,7 @@ test("a debounce submits the followUp of the replaced version", async (t) => {
   assert.deepEqual(endings, ["first: CANCELLED (replaced|) first"]);
 });
 
-test("inline mode submits a followUp once if a DEAD saga is cancelled", async (t) => {
+test("inline mode submits a followUp again if a DEAD saga is cancelled", async (t) => {
   const endings: string[] = [];
   const after = noting(endings);
   const order = flow(({ saga, step }) => saga(async (onFailure) => {
@@ -101,7 +112,7 @@ test("inline mode submits a followUp once if a DEAD saga is cancelled", async (t
   t.after(inline([order, after]).close);
   const sent = await order.submit();
   assert.equal(await sent.cancel("undo"), true);
-  assert.deepEqual(endings.map((ending) => ending.split(" ")[1]), ["DEAD"]);
+  assert.deepEqual(endings.map((ending) => ending.split(" ")[1]), ["DEAD", "CANCELLED"]);
 });
 
 test("a followUp is added to the definition's, and is checked before a commit", async () => {

@@ -43,6 +43,8 @@ const CASES: [name: string, rules: RetryRules, error: unknown, isRetried: boolea
   ["a class that is not excluded", NOT_INVALID, new Flaky(), true],
   ["a match of both options", { retryOn: Error, ...NOT_INVALID }, new Invalid(), false],
   ["a listed cause", ONLY_FLAKY, new Error("outer", { cause: new Flaky() }), true],
+  ["an excluded cause", NOT_INVALID, new Flaky("outer", { cause: new Invalid() }), true],
+  ["a negated predicate", { noRetryOn: (e) => !(e instanceof Flaky) }, new Flaky("outer", { cause: reset }), true],
   ["an excluded member", NOT_INVALID, new AggregateError([new Flaky(), new Invalid()]), false],
   ["a circular cause", ONLY_FLAKY, circular, false],
   ["Promise.any with a retryable member", NOT_INVALID, await anyOf(new Flaky(), new Invalid()), true],

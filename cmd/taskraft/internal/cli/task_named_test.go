@@ -16,9 +16,16 @@ func TestCommandsTakeARequestID(t *testing.T) {
 	c.want("task get --request-id order-2", exit.Conflict, "", "request id")
 	c.want("task get --request-id order-3", exit.NotFound, "", "order-3")
 	c.want("task get 1 --request-id order-1", exit.Usage, "", "cannot be combined")
-	c.do("task cancel --request-id order-1", "", "")
+	c.want("task cancel --request-id order-2", exit.Conflict, "", "request id")
+	c.want("task cancel --request-id order-3", exit.NotFound, "", "order-3")
+	c.want("task cancel --request-id order-1 --label a=b", exit.Usage, "", "names one task")
+	c.want("task cancel --request-id order-1 -o name", exit.OK, "1\n")
+	c.want("task retry --request-id order-1 -o name", exit.OK, "1\n")
+	c.want("task update --request-id order-2 --kind b --priority 5 -o name", exit.OK, "3\n")
+	c.want("task cancel --request-id order-1 -o name", exit.OK, "1\n")
 	c.want("task list --state cancelled -o name", exit.OK, "1\n")
-	c.want("task result --request-id order-1", exit.Cancelled, "")
+	c.want("task result --request-id order-1 --for 10s", exit.Cancelled, "")
+	c.want("task delete --request-id order-1", exit.OK, "", "task 1 deleted")
 }
 
 func TestWorkerRejectsLimitsWithoutEffect(t *testing.T) {

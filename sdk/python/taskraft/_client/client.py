@@ -492,7 +492,7 @@ class Client(Management):
             try:
                 record = await masters.read(path)
             except Refused as e:
-                if e.reason == "MALFORMED_REQUEST" and '"request_id"' in e.detail:
+                if e.reason == "MALFORMED_REQUEST" and "is not a parameter" in e.detail:
                     raise TooOld(lacks("by_request_id", REQUEST_ID_LOOKUP)) from None
                 if e.reason != "TASK_NOT_FOUND":
                     raise

@@ -293,7 +293,8 @@ def task(
             `RetryAfter`, timeouts, crashes and Taskraft's transient errors, such as `NoMaster`, keep their effect. By
             default, all errors are retried.
         no_retry_on: The exception classes that make the task DEAD immediately, even if `retry_on` matches too. A
-            transient error of Taskraft matches only `TaskraftError` and its subclasses. By default, there are none.
+            class matches a member of an exception group, but not a cause. A transient error of Taskraft matches only
+            `TaskraftError` and its subclasses. By default, there are none.
         **options: The default options of each submit, such as `queue` or `max_attempts`.
 
     Raises:

@@ -17,6 +17,7 @@ from .._workflow.unstarted import must_be_awaited
 from . import keyring
 from .definition import HasTaskId
 
+lazy import difflib
 lazy import uuid
 lazy from .._workflow.children import call_step, call_step_sync
 
@@ -114,9 +115,9 @@ class Options(TypedDict, total=False):
     A task submits callbacks only once, even if you retry it later. Default: none."""
 
     follow_up: Sequence["Call[Any]"]
-    """Callbacks that are submitted once when this task finishes in any state, with the limits of
-    `on_success`. Their input tells how the task has ended. Needs feature level 8. Default:
-    none."""
+    """Callbacks that are submitted each time that this task finishes, in any state, with the
+    limits of `on_success`. Their input tells how the task has ended. Needs feature level 8.
+    Default: none."""
 
     on_existing: str
     """What a submit does if an unfinished task has the same `unique_key`. `keep` returns that
@@ -165,6 +166,7 @@ _INSTEAD_OF_CELERY = {
     "autoretry_for": "use retry_on in @taskraft.task, without which all exceptions are retried",
     "base": "move the class's hooks into a decorator or middleware",
     "bind": "call taskraft.attempt() in the handler",
+    "concurrency": "use max_running in @taskraft.task, or a worker's slots",
     "countdown": "use delay",
     "dont_autoretry_for": "use no_retry_on in @taskraft.task",
     "eta": "use run_at",
@@ -176,6 +178,7 @@ _INSTEAD_OF_CELERY = {
     "rate_limit": "use rate in @taskraft.task",
     "retry_backoff": "use backoff",
     "soft_time_limit": "use timeout",
+    "task_id": "use request_id",
     "time_limit": "use timeout",
 }
 
@@ -188,8 +191,9 @@ def check_names(options: Options) -> None:
         if name in _OF_DEFINITION:
             raise TypeError(f"{name} is not an option of a submit: pass it to @taskraft.task, or to @taskraft.django.options")
         if name not in Options.__annotations__:
-            advice = f": {_INSTEAD_OF_CELERY[name]}" if name in _INSTEAD_OF_CELERY else ""
-            raise TypeError(f"there is no option {name!r}{advice}")
+            similar = difflib.get_close_matches(name, [*Options.__annotations__, *_OF_DEFINITION], 1, cutoff=0.8)
+            advice = _INSTEAD_OF_CELERY.get(name) or "".join(f"did you mean {one!r}?" for one in similar)
+            raise TypeError(f"there is no option {name!r}{advice and ': '}{advice}")
 
 
 def normalized(options: Options) -> Options:

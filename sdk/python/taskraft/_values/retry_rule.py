@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from ..errors import Refused, TaskFailed, TaskraftError
-from .intentions import intention_in, reachable
+from .intentions import intention_in, members, reachable
 
 ErrorClasses = type[Exception] | Sequence[type[Exception]]
 
@@ -33,10 +33,12 @@ class RetryRule:
         """Reports whether the rule makes an error permanent. The rule does not apply to a stop or an intention."""
         if not isinstance(error, Exception) or intention_in(error) is not None:
             return False
-        errors = list(reachable(error))
-        if any(isinstance(one, self._own_permanent if _is_transient(one) else self._permanent) for one in errors):
-            return True
-        return not any(isinstance(one, self._retried) or _is_transient(one) for one in errors)
+        return self._is_excluded(error) or not any(isinstance(one, self._retried) or _is_transient(one) for one in reachable(error))
+
+    def _is_excluded(self, error: BaseException) -> bool:
+        """Reports whether `no_retry_on` matches an error or a member. A cause does not count, because it has been converted."""
+        classes = self._own_permanent if _is_transient(error) else self._permanent
+        return isinstance(error, classes) or any(map(self._is_excluded, members(error)))
 
 
 def _is_transient(error: BaseException) -> bool:

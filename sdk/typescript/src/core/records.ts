@@ -255,8 +255,8 @@ export interface TaskSpecRecord {
    */
   onDead: Array<TaskSpecRecord>;
   /**
-   * Callbacks that are submitted once when this task finishes in any state, with the limits of `on_success`. Their
-   * input tells how the task has ended. Needs feature level 8. Default: none. See docs/guides/batches.md.
+   * Callbacks that are submitted each time that this task finishes, in any state, with the limits of `on_success`.
+   * Their input tells how the task has ended. Needs feature level 8. Default: none. See docs/guides/batches.md.
    */
   followUp: Array<TaskSpecRecord>;
   /**

@@ -9,8 +9,8 @@ import { intentionIn, isFromPromiseAny } from "./intentions.js";
 
 /**
  * Selects errors: an error class, which matches its instances, or a synchronous predicate such as
- * `(error) => error.code === "ECONNRESET"`. The thrown value is tested, and so are its causes and the members of an
- * `AggregateError`. A predicate that throws does not match.
+ * `(error) => error.code === "ECONNRESET"`. The thrown value is tested, and so are the members of an `AggregateError`.
+ * `retryOn` also tests the causes. A predicate that throws does not match.
  */
 export type ErrorMatcher = (abstract new (...args: any[]) => unknown) | ((error: any) => boolean);
 
@@ -43,8 +43,8 @@ export function applyRetryRules({ retryOn, noRetryOn }: RetryRules, error: unkno
   if ((!retryOn && !noRetryOn) || intentionIn(error) || matches(isInternal, error)) {
     return error;
   }
-  const isExcluded = noRetryOn && contains(error, [noRetryOn].flat(), "every");
-  const isIncluded = !retryOn || contains(error, [retryOn, isTransient].flat(), "some");
+  const isExcluded = noRetryOn && contains(error, [noRetryOn].flat(), false);
+  const isIncluded = !retryOn || contains(error, [retryOn, isTransient].flat(), true);
   if (isIncluded && !isExcluded) {
     return error;
   }
@@ -70,10 +70,10 @@ function isTransient(error: unknown): boolean {
 }
 
 /**
- * Reports whether a matcher selects an error, or one of its causes and members. As in `intentionIn`, the cause of a
- * TaskraftError is ignored. `alternatives` is the number of members that have to match in an error of `Promise.any`.
+ * Reports whether a matcher selects an error or one of its members. If the match `allowsRetry`, a cause is enough too, and
+ * so is one of the alternatives of `Promise.any`. As in `intentionIn`, the cause of a TaskraftError is ignored.
  */
-function contains(thrown: unknown, matchers: readonly ErrorMatcher[], alternatives: "some" | "every"): boolean {
+function contains(thrown: unknown, matchers: readonly ErrorMatcher[], allowsRetry: boolean): boolean {
   const known = new Map<unknown, boolean>();
   const search = (error: unknown): boolean => {
     if (!known.has(error) && known.size < MAX_ERRORS) {
@@ -88,7 +88,8 @@ function contains(thrown: unknown, matchers: readonly ErrorMatcher[], alternativ
     }
     const { errors, cause } = error as Partial<AggregateError>;
     const hasMembers = Array.isArray(errors) && errors.length > 0;
-    return (hasMembers && errors[isFromPromiseAny(error) ? alternatives : "some"](search)) || (cause !== undefined && search(cause));
+    const needsAll = !allowsRetry && isFromPromiseAny(error);
+    return (hasMembers && errors[needsAll ? "every" : "some"](search)) || (allowsRetry && cause !== undefined && search(cause));
   };
   return search(thrown);
 }

@@ -23,7 +23,7 @@ export interface KindLimits {
 }
 
 const MAX_COUNT = 1_000_000;
-const RATE_PATTERN = /^\s*(\d+)\s*(?:\/|per\s)\s*(\S.*)$/i;
+const RATE_PATTERN = /^\s*(\d+)\s*(?:\/|per\s)\s*(.*[a-z])\s*$/i; // the period must end in a unit
 
 const COUNT = is.converting(asNumber, is.rule("an integer from 1 to 1,000,000", isCount));
 const RATE = is.rule(

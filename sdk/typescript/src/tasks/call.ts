@@ -116,8 +116,8 @@ export interface Options {
    */
   onDead?: readonly Call<unknown>[];
   /**
-   * Callbacks that are submitted once when this task finishes in any state, with the limits of `onSuccess`. Their
-   * input tells how the task has ended. Needs feature level 8. Default: none.
+   * Callbacks that are submitted each time that this task finishes, in any state, with the limits of `onSuccess`.
+   * Their input tells how the task has ended. Needs feature level 8. Default: none.
    */
   followUp?: readonly Call<unknown>[];
   /**

@@ -15,7 +15,7 @@ import { STATUS_PATH, tooOld } from "../transport/version-check.js";
  * tasks match, the look-up is rejected with KEY_AMBIGUOUS.
  */
 export interface KeyScope {
-  /** Matches only a task that was submitted to this queue. For a request id, it is the task's current queue. */
+  /** Matches only a task that was submitted to this queue. */
   queue?: string | undefined;
   /** Matches only a task of this kind. Default: the kind of the option `task`, if that option is set. */
   kind?: string | undefined;

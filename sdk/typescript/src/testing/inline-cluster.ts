@@ -552,7 +552,7 @@ export class InlineCluster {
     this.#kept.get(id)?.drop();
     await this.#cancelAll(task.giveUp(record.waits));
     const ofState = state === "SUCCEEDED" ? spec.on_success : state === "DEAD" ? spec.on_dead : [];
-    const callbacks = task.hasSubmittedCallbacks ? [] : [...(ofState ?? []), ...(spec.follow_up ?? [])];
+    const callbacks = [...(task.hasSubmittedCallbacks ? [] : (ofState ?? [])), ...(spec.follow_up ?? [])];
     task.hasSubmittedCallbacks = true;
     for (const callback of callbacks) {
       await this.submit(callback, id);

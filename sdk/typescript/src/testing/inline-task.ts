@@ -58,7 +58,7 @@ export class InlineTask {
   inSaga = false;
   /** The reason of a cancellation inside a saga. The task finishes with this reason after its compensations. */
   cancelReason: string | undefined;
-  /** True once the task's callbacks are submitted. A DEAD saga that is cancelled finishes a second time. */
+  /** True once the task's `onSuccess` or `onDead` callbacks are submitted. A DEAD saga that is cancelled finishes a second time. */
   hasSubmittedCallbacks = false;
   /** The ids of the child tasks that have not run yet. */
   readonly unstarted: number[] = [];

@@ -40,14 +40,19 @@ type bulkFlags struct {
 }
 
 func (f *bulkFlags) rows(states []string, allDoc string) settings.Table {
-	return slices.Concat(f.filterFlags.rows(states), settings.Table{
+	filters := f.filterFlags.rows(states)
+	filters[slices.IndexFunc(filters, func(r *settings.Row) bool { return r.Flag == "request-id" })].Doc = requestIDDoc
+	return slices.Concat(filters, settings.Table{
 		{Flag: "all", Value: settings.Switch(&f.all), Doc: allDoc},
 	}, f.confirmFlags.rows())
 }
 
-// parseIDs parses the task ids in args. It returns no ids if filter flags select the tasks.
+// parseIDs parses the task ids in args. It returns no ids if filter flags select the tasks, and the
+// single id 0 for --request-id, which resolveName replaces.
 func (f *bulkFlags) parseIDs(args []string, example string) ([]uint64, []settings.Problem) {
 	switch {
+	case f.filter.RequestID != "":
+		return []uint64{0}, f.checkName(args)
 	case len(args) > 0 && f.filter.Queue != "" && f.canMove:
 		return nil, []settings.Problem{{Where: "--queue", Problem: "selects tasks, and is given together with ids", Do: "use --to-queue to move a task"}}
 	case len(args) > 0 && f.dryRun:

@@ -14,6 +14,8 @@ import (
 // argParser is the type of app.Spec.Args.
 type argParser = func(*cobra.Command, []string) []settings.Problem
 
+const requestIDDoc = "instead of an ID: the newest task that was submitted with this request id, in any state"
+
 // taskSelector holds the flags that name a task instead of an ID.
 type taskSelector struct {
 	uniqueKey, requestID string
@@ -23,7 +25,7 @@ type taskSelector struct {
 func (s *taskSelector) rows() settings.Table {
 	requestID := &settings.Row{
 		Flag: "request-id", Arg: "NAME", Whole: true, Value: settings.Text(&s.requestID, checkNotBlank),
-		Doc: "instead of an ID: the newest task that was submitted with this request id, in any state", Example: "order-17",
+		Doc: requestIDDoc, Example: "order-17",
 	}
 	return append(settings.Table{uniqueKeyRow(&s.uniqueKey), requestID}, keyScopeRows(&s.scope, "--unique or --request-id")...)
 }
@@ -70,4 +72,25 @@ func (s *taskSelector) resolve(ctx context.Context, a *app.App, c *client.Client
 	t, err := s.get(ctx, a, c, 0)
 	ids[0] = t.GetId()
 	return err
+}
+
+// checkName rejects whatever else selects tasks beside --request-id, except for the name's scope.
+func (f *bulkFlags) checkName(args []string) []settings.Problem {
+	nameOnly := client.TaskFilter{RequestID: f.filter.RequestID, Queue: f.filter.Queue, Kind: f.filter.Kind}
+	if len(args) == 0 && !f.all && !f.dryRun && f.String() == nameOnly.String() {
+		return nil
+	}
+	return []settings.Problem{{
+		Where: "--request-id", Problem: "names one task, so it cannot be combined with an ID, --all, --dry-run or filters other than --queue and --kind",
+		Do: "remove those, or select all tasks that have the name with --filter request_id=NAME",
+	}}
+}
+
+// resolveName replaces the id 0 with that of the task which --request-id names.
+func (f *bulkFlags) resolveName(ctx context.Context, a *app.App, ids []uint64) error {
+	if f.filter.RequestID == "" {
+		return nil
+	}
+	s := taskSelector{requestID: f.filter.RequestID, scope: client.KeyScope{Queue: f.filter.Queue, Kind: f.filter.Kind}}
+	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error { return s.resolve(ctx, a, c, ids) })
 }

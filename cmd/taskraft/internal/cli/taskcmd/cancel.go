@@ -67,6 +67,9 @@ func stopCommand(a *app.App, v stopVerb, spec app.Spec) *cobra.Command {
 	}
 	spec.Check = f.check
 	spec.Run = func(ctx context.Context, _ []string) error {
+		if err := f.resolveName(ctx, a, ids); err != nil {
+			return err
+		}
 		if len(ids) > 0 {
 			return stopEach(ctx, a, v, ids, reason)
 		}

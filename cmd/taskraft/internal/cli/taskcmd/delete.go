@@ -42,6 +42,9 @@ task that is unfinished, or DEAD inside a saga, prevents the deletion.`,
 		},
 		Check: f.check,
 		Run: func(ctx context.Context, _ []string) error {
+			if err := f.resolveName(ctx, a, ids); err != nil {
+				return err
+			}
 			return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 				if len(ids) == 0 {
 					return deleteMatches(ctx, a, c, f)

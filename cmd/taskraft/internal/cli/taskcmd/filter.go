@@ -106,7 +106,7 @@ func (f *filterFlags) check() []settings.Problem {
 // checkNotBlank rejects a value that is empty or only white space. The masters validate the rest.
 func checkNotBlank(terms string) error {
 	if strings.TrimSpace(terms) == "" {
-		return &settings.Invalid{Problem: "given, but empty", Want: "TERMS", Do: "remove it or give it a value, and check for an unset shell variable"}
+		return &settings.Invalid{Problem: "given, but empty", Want: "some text", Do: "remove it or give it a value, and check for an unset shell variable"}
 	}
 	return nil
 }

@@ -153,6 +153,9 @@ A retry also brings back archived tasks, and their dependents.`,
 		},
 		Check: func() []settings.Problem { return append(changes.check(), bulk.check()...) },
 		Run: func(ctx context.Context, _ []string) error {
+			if err := bulk.resolveName(ctx, a, ids); err != nil {
+				return err
+			}
 			o := f.options()
 			o.Changes = changes.toChanges()
 			if len(ids) > 0 {

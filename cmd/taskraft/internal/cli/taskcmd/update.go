@@ -93,6 +93,9 @@ confirm. --dry-run lists them. The number of updated tasks is printed.`,
 			return append(changes.check(), bulk.check()...)
 		},
 		Run: func(ctx context.Context, _ []string) error {
+			if err := bulk.resolveName(ctx, a, ids); err != nil {
+				return err
+			}
 			requested := changes.toChanges()
 			if len(ids) > 0 {
 				action := client.Action{Kind: taskraftv1.TaskAction_ACTION_UPDATE, Changes: requested}
