@@ -2,6 +2,7 @@ package rpc_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -105,4 +106,23 @@ func TestCallbackKeepsItsEnding(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantInput(id+3, "SUCCEEDED||||deleted")
+}
+
+func TestArchivedTaskCallsBackAfterItsRetry(t *testing.T) {
+	m := startMaster(t)
+	archiveDead(t, m, "mail", true)
+	id := submitKilled(t, m, &spec{Queue: "mail", FollowUp: []*spec{{Queue: "hooks"}}})
+	callback := pullTask(t, m, "w", 1, "hooks")
+	complete(t, m, "w", callback.GetTask(), callback.GetFence(), "")
+	submitKilled(t, m, &spec{Queue: "mail"}) // retention runs again, now that the callback no longer needs the record
+	if ids := listIDs(t, m, "queue=mail archived=true"); !slices.Contains(ids, id) {
+		t.Fatalf("the archive has the tasks %v", ids)
+	}
+	if _, err := m.RetryTask(t.Context(), &taskraftv1.RetryTaskRequest{Id: id}); err != nil {
+		t.Fatal(err)
+	}
+	complete(t, m, "mailer", id, pullTask(t, m, "mailer", 1, "mail").GetFence(), "")
+	if ids := listIDs(t, m, "queue=hooks"); len(ids) != 2 {
+		t.Errorf("got the callbacks %v, want two", ids)
+	}
 }

@@ -31,6 +31,7 @@ func TestMastersStoreOnlyCiphertext(t *testing.T) {
 	task, err := keys.Seal(client.Task{
 		Kind: "first", Payload: []byte("secret"), ContentType: "text/secret", RequestID: "r1",
 		OnSuccess: []client.Task{{Kind: "third", Payload: []byte("secret as well")}},
+		FollowUp:  []client.Task{{Kind: "third", Payload: []byte("secret too")}},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -43,8 +44,8 @@ func TestMastersStoreOnlyCiphertext(t *testing.T) {
 	if again, err := c.Submit(ctx, task); err != nil || again.ID != receipt.ID {
 		t.Errorf("a repeat gives %+v, %v", again, err)
 	}
-	// The two follow-ups exist once the first task has finished.
-	for id := receipt.ID; id < receipt.ID+3; id++ {
+	// The three follow-ups exist once the first task has finished.
+	for id := receipt.ID; id < receipt.ID+4; id++ {
 		if _, err := c.Wait(ctx, id); err != nil {
 			t.Fatal(err)
 		}

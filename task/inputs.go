@@ -20,16 +20,17 @@ type Input[In, Out any] struct {
 	Reason    string // why the task is DEAD or CANCELLED, such as "expired" or "replaced"
 	Payload   In
 	Result    Out
-	Err       error // a *worker.CallError if the task did not succeed
+	Err       error // a *worker.CallError if the task did not succeed, or another error if it was deleted
 }
 
 // Inputs iterates over those inputs of the running task that have this Definition's kind. See
 // worker.Inputs. An input that has been deleted, or that the task is not allowed to read, causes a
-// permanent error, because its kind is unknown. The iteration stops after the first error.
+// permanent error, because its kind is unknown. The exception is the deleted task of a FollowUp or OnDead
+// callback, which lacks only its payload and result. The iteration stops after the first error.
 func (d *Definition[In, Out]) Inputs(ctx context.Context) iter.Seq2[Input[In, Out], error] {
 	return func(yield func(Input[In, Out], error) bool) {
 		for raw, err := range worker.Inputs(ctx) {
-			if err == nil && raw.Unavailable == "" && raw.Kind != d.kind {
+			if err == nil && raw.State != 0 && raw.Kind != d.kind {
 				continue
 			}
 			var in Input[In, Out]
@@ -62,7 +63,11 @@ func (d *Definition[In, Out]) Results(ctx context.Context) ([]Out, error) {
 func (d *Definition[In, Out]) decodeInput(ctx context.Context, raw worker.Input) (Input[In, Out], error) {
 	in := Input[In, Out]{ID: raw.ID, RequestID: raw.RequestID, State: raw.State, Reason: raw.Reason}
 	if raw.Unavailable != "" {
-		return in, worker.Permanent(fmt.Errorf("input task %d is %s", raw.ID, raw.Unavailable))
+		in.Err = worker.Permanent(fmt.Errorf("input task %d is %s", raw.ID, raw.Unavailable))
+		if raw.State == 0 {
+			return in, in.Err
+		}
+		return in, nil
 	}
 	err := decode(d.codec, raw.ContentType, raw.Payload, &in.Payload)
 	// Report the task's own failure, and ignore any error from decoding its payload. An invalid

@@ -16,7 +16,8 @@ const inputsPageSize = 1000
 // Input is a task that precedes the running task. See [Inputs].
 type Input struct {
 	ID uint64
-	// Unavailable is "deleted" or "forbidden" if the task cannot be read. The fields below are then empty.
+	// Unavailable is "deleted" or "forbidden" if the task cannot be read. The fields below are then empty,
+	// except that a FollowUp or OnDead callback keeps State, Kind, RequestID and Reason.
 	Unavailable string
 	State       taskraftv1.TaskState
 	Queue, Kind string

@@ -4540,6 +4540,7 @@ type Input struct {
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Why the other fields are empty: "deleted", or "forbidden" if the token that submitted the later
 	// task may not read this one. It is "too large" if the input has a blob, and the caller cannot download blobs.
+	// A task's `follow_up` or `on_dead` callback keeps the state, kind, reason and request id of a deleted input.
 	Unavailable       string    `protobuf:"bytes,2,opt,name=unavailable,proto3" json:"unavailable,omitempty"`
 	State             TaskState `protobuf:"varint,3,opt,name=state,proto3,enum=taskraft.v1.TaskState" json:"state,omitempty"`
 	Queue             string    `protobuf:"bytes,4,opt,name=queue,proto3" json:"queue,omitempty"`

@@ -1282,7 +1282,8 @@ class InputRecord(Record):
     unavailable: Field[str] = Field(str, "")
     """Why the other fields are empty: `deleted`, or `forbidden` if the token that submitted the
     later task may not read this one. It is `too large` if the input has a blob, and the
-    caller cannot download blobs."""
+    caller cannot download blobs. A task's `follow_up` or `on_dead` callback keeps the state,
+    kind, reason and request id of a deleted input."""
     state: Field[TaskState] = Field(unchanged, "TASK_STATE_UNSPECIFIED")
     queue: Field[str] = Field(str, "")
     kind: Field[str] = Field(str, "")

@@ -26,7 +26,8 @@ class Input[R]:
 
     Attributes:
         id: The ID of the task.
-        unavailable: `"deleted"` or `"forbidden"` if the task cannot be read, in which case only `id` is known.
+        unavailable: `"deleted"` or `"forbidden"` if the task cannot be read, in which case only `id` is known. A task's
+            `follow_up` or `on_dead` callback also knows its `state`, `kind`, `reason` and `request_id`.
             Otherwise `""`.
         state: The state of the task, such as `"SUCCEEDED"`.
         queue: The name of the task's queue.

@@ -21,6 +21,7 @@ export class Input<Payload = unknown, Result = unknown> {
   readonly id: number;
   /**
    * Why the input task cannot be read, or undefined if it can be read. Only the `id` of an unavailable task is known.
+   * A task's `followUp` or `onDead` callback also knows its `state`, `kind`, `reason` and `requestId`.
    */
   readonly unavailable: "deleted" | "forbidden" | undefined;
   /** The state of the input task, such as `"SUCCEEDED"`, `"DEAD"` or `"CANCELLED"`. */
