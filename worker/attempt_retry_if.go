@@ -46,5 +46,5 @@ func hasOwnRetryRule(ctx context.Context, err error) bool {
 	_, isShared := errors.AsType[sharedCallError](err)
 	_, isUnrecorded := errors.AsType[*unrecordedOutcomeError](err)
 	isClusterOutage := errors.Is(err, client.ErrNoLeader) || errors.Is(err, client.ErrUncertain)
-	return IsPermanent(err) || isInterruption(ctx, err) || hasDelay || isElsewhere || isShared || isUnrecorded || isClusterOutage
+	return IsPermanent(err) || isInterruption(ctx, err) || errors.Is(err, errPanicked) || hasDelay || isElsewhere || isShared || isUnrecorded || isClusterOutage
 }

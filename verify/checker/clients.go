@@ -65,7 +65,7 @@ func (r *Report) checkAcknowledged(h *History, log []Entry) {
 	}
 	for id, v := range submitted {
 		switch outcome := outcomes[cmp.Or(v.Intent, v.RequestID)]; {
-		case v.Schedule != "", v.Child:
+		case v.Schedule != "", v.Follows != 0:
 		case outcome == "":
 			r.add("S2", "task %d (request %q) was submitted by nobody", id, v.RequestID)
 		case outcome == Fail:

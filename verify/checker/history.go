@@ -39,7 +39,7 @@ type Event struct {
 	RequestID  string `json:"request_id,omitempty"`
 	Intent     string `json:"intent,omitempty"`   // identifies the submit, which must create only one task
 	Schedule   string `json:"schedule,omitempty"` // the schedule that submitted the task
-	Child      bool   `json:"child,omitempty"`    // whether a workflow started the task
+	Follows    uint64 `json:"follows,omitempty"`  // the task whose child or callback this task is
 }
 
 // The outcomes of an operation, as its client sees them.

@@ -264,7 +264,7 @@ test("the outbox's row is a task", async () => {
   assert.match((await outboxInsert("mysql", call("a"))).sql, /VALUES \(\?\)$/);
   const { id } = await client.masters.change("POST", "/v1/tasks", values[0]); // the relay reads it as this route does
   assert.deepEqual([await client.task(id).result(), (await client.task(id).get()).spec.maxAttempts], [{ twice: 42 }, 7]);
-  assert.equal(JSON.parse((await outboxInsert("sqlite", call("a", 1, { requestId: "mine" }))).values[0]!).request_id, "mine");
+  assert.equal(JSON.parse((await outboxInsert("sqlite", call("a", 1, { requestId: "mine" }))).values[0]!).requestId, "mine");
   await assert.rejects(outboxInsert("sqlite", call("a", 1, { afterItems: [0] })), /cannot have afterItems/);
   await assert.rejects(outboxInsert("sqlite", call("a", 1, { priority: 1000 })), /priority: got 1000/);
   await assert.rejects(outboxInsert("sqlite", call("a", 1, { maxAttempts: 300 })), /max_attempts: got 300/);

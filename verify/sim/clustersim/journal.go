@@ -176,7 +176,7 @@ func toCheckerEvent(v *fsm.Event) checker.Event {
 			out.Intent = string(intentKey)
 		}
 		if t.Extras != nil {
-			out.Schedule, out.Child = t.Extras.Schedule, t.Extras.Called
+			out.Schedule, out.Follows = t.Extras.Schedule, t.Extras.Follows
 		}
 	}
 	return out
