@@ -246,10 +246,13 @@ func (r *runner) execute(ctx context.Context, t *worker.Task, p *payload, path s
 	}
 	switch {
 	case err == nil || exit.cause != nil:
-	case len(r.retryOnExit) > 0 && res.Signal == "" && !slices.Contains(r.retryOnExit, res.ExitCode):
+	case isRunTask(t) && isUnrunnableStatus(res.ExitCode):
+		// Another worker may have the program. The failure uses an attempt, because the script has started.
+		err = worker.Elsewhere(err)
+	case res.Signal == "" && !r.isRetryableStatus(res.ExitCode):
 		err = worker.Permanent(err)
-	case isRunTask(t):
-		err = retryElsewhere(err, elapsed)
+	case isRunTask(t) && elapsed < quickFailureThreshold:
+		err = worker.Elsewhere(err)
 	}
 	if p.HasFiles() || (isRunTask(t) && ws.work != nil) {
 		return r.finishWithFiles(ctx, p, ws, rec, err)
@@ -311,7 +314,7 @@ func exitError(cause error, p *payload, res commandResult, state *os.ProcessStat
 	if line := lastLine(res.Stderr); line != "" {
 		err = fmt.Errorf("%w: %s", err, line)
 	}
-	if res.ExitCode == 126 || res.ExitCode == 127 {
+	if isUnrunnableStatus(res.ExitCode) {
 		// The error can be ignored: path is then "", and diagnoseScript returns "" for that.
 		path, _ := resolveProgram(name)
 		// A script that begins with #!/usr/bin/env starts even if its first line is faulty. env
@@ -319,10 +322,20 @@ func exitError(cause error, p *payload, res commandResult, state *os.ProcessStat
 		if fault := diagnoseScript(path); fault != "" {
 			err = fmt.Errorf("%w (%s)", err, fault)
 		}
-		return worker.Permanent(err)
 	}
 	return err
 }
+
+// isRetryableStatus reports whether a command that has failed with an exit status may run again.
+func (r *runner) isRetryableStatus(status int) bool {
+	if len(r.retryOnExit) > 0 {
+		return slices.Contains(r.retryOnExit, status)
+	}
+	return !isUnrunnableStatus(status)
+}
+
+// isUnrunnableStatus reports whether a shell uses an exit status for a program that it cannot find or run.
+func isUnrunnableStatus(status int) bool { return status == 126 || status == 127 }
 
 // isRunTask reports whether t was submitted by taskraft run.
 func isRunTask(t *worker.Task) bool { return t.ContentType == cmdpayload.RunContentType }
@@ -330,23 +343,6 @@ func isRunTask(t *worker.Task) bool { return t.ContentType == cmdpayload.RunCont
 // quickFailureThreshold is the running time below which a failure suggests that this machine cannot
 // run the command at all.
 const quickFailureThreshold = 10 * time.Second
-
-// retryElsewhere wraps the error of a task that was submitted by `taskraft run`, so that its
-// retries prefer other workers. It does so if the command failed quickly, or exited with status 126
-// or 127.
-//
-// Those statuses mean that a script could not find or run a program. Another worker may have that
-// program, so the error stops being permanent. It still uses an attempt, because the script has
-// started to run.
-func retryElsewhere(err error, elapsed time.Duration) error {
-	switch {
-	case worker.IsPermanent(err):
-		return worker.Elsewhere(errors.New(err.Error()))
-	case elapsed < quickFailureThreshold:
-		return worker.Elsewhere(err)
-	}
-	return err
-}
 
 // lastLine returns the last line of s that is not blank, truncated for use in an error.
 func lastLine(s string) string {
